@@ -15,9 +15,11 @@ constexpr int64_t NO_WAITERS = INT64_MAX;
 
 struct AppliedWord {
     alignas(64) std::atomic<int64_t> index;           // has its own cache line, because every fence reads it
-    // the last index of the log; kept up to date while the member holds a grant (a follower's lease)
+    // The last index of the member's log. Kept up to date while the member holds a grant (a follower's lease), because
+    // a read under a grant must take received but unapplied entries into account.
     std::atomic<int64_t> received;
-    // an instant of the lease clock: `index` includes every entry that was committed before that instant; 0 = unknown
+    // How fresh the state is: `index` includes every entry that was committed before this time on the lease clock
+    // (`clock_now_ns`). 0 = unknown.
     alignas(64) std::atomic<int64_t> fresh_ns;
     alignas(64) std::atomic<int64_t> lowest_wanted;   // the smallest index that a waiter may be asleep for
     std::atomic<uint32_t> round;                      // the futex word; incremented by every wake-up
@@ -38,7 +40,7 @@ inline AppliedWord* applied_retain(AppliedWord* applied) noexcept {
 }
 
 inline void applied_release(AppliedWord* applied) noexcept {
-    // acq_rel: every use before any release happens before the memory is freed
+    // acq_rel: whatever any thread did before dropping its reference happens before the memory is freed
     if (applied == nullptr || applied->references.fetch_sub(1, std::memory_order_acq_rel) != 1) return;
     applied->~AppliedWord();
     ::operator delete(static_cast<void*>(applied), std::align_val_t{alignof(AppliedWord)});

@@ -33,8 +33,8 @@ constexpr int32_t BLOB_IN_BLOCK = 1 << 30;
 // The maximum space that a blob takes in a block besides its payload: offset, header and alignment.
 constexpr size_t BLOB_OVERHEAD_BYTES = sizeof(uint64_t) + sizeof(Blob) + 7;
 
-// A new blob of `size` bytes with one reference, or null without memory. `bytes` may be null: the caller fills it in.
-// A size beyond 32 bits gives null, too.
+// Allocates a blob with one reference, and copies `size` bytes into it. If `bytes` is null, the caller fills in the
+// payload. Returns null if out of memory, or if the size does not fit in 32 bits.
 inline Blob* blob_new(const char* bytes, size_t size) noexcept {
     if (size > UINT32_MAX - sizeof(Blob)) return nullptr;
     void* memory = std::malloc(sizeof(Blob) + size);
@@ -80,12 +80,13 @@ inline Blob* blob_block_add(BlobBlock* block, const char* bytes, uint32_t size) 
 
 // Releases one reference to the block: the creator's, or that of a blob. The last release frees the block.
 inline void blob_block_release(BlobBlock* block) noexcept {
-    // acq_rel: every use before any release happens before the memory is freed
+    // acq_rel: whatever any thread did before dropping its reference happens before the memory is freed
     if (block != nullptr && block->references.fetch_sub(1, std::memory_order_acq_rel) == 1) std::free(block);
 }
 
-// Releases a blob's share of its block, after the blob's last reference is gone. Not inlined: at a call site that allocated
-// a standalone blob, the compiler would warn about the read of the bytes before that blob.
+// Drops the reference that a blob has to its block, after the blob's own last reference is gone. The block's address is
+// computed from the offset stored before the blob. Not inlined: where a caller has allocated a standalone blob, the
+// compiler would warn that reading that offset is out of bounds.
 __attribute__((noinline)) inline void blob_leave_block(Blob* blob) noexcept {
     uint64_t distance;
     std::memcpy(&distance, reinterpret_cast<char*>(blob) - sizeof(distance), sizeof(distance));
@@ -94,7 +95,7 @@ __attribute__((noinline)) inline void blob_leave_block(Blob* blob) noexcept {
 
 inline void blob_release(Blob* blob) noexcept {
     if (blob == nullptr) return;
-    // acq_rel: every use before any release happens before the memory is freed
+    // acq_rel: whatever any thread did before dropping its reference happens before the memory is freed
     const int32_t before = blob->references.fetch_sub(1, std::memory_order_acq_rel);
     if (before == 1) {
         std::free(blob);

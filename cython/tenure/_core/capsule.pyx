@@ -43,7 +43,8 @@ cdef ReadHandle handle_of(object source):
     """
     if isinstance(source, Fence):
         return ReadHandle(ReadSource(source))
-    if isinstance(source, ClosableFence) and source.read_handle is not None:    # `coordinator.fence`
+    # `Coordinator.fence` is such an object: it comes with its own handle, which closes together with the fence
+    if isinstance(source, ClosableFence) and source.read_handle is not None:
         return source.read_handle
     if not hasattr(type(source), "_read_handle"):
         raise TypeError(

@@ -61,8 +61,8 @@ inline bool crc32c_has_instruction() noexcept { return __builtin_cpu_supports("s
 
 #elif defined(__aarch64__) && !defined(__AARCH64EB__)
 
-// The instruction is optional in ARMv8.0, which wheels are built for. g++ and clang enable their intrinsics for one
-// function in different ways, but accept the same assembly.
+// ARM's CRC instruction is optional in ARMv8.0, the target of our wheels, so it is enabled only here. This uses
+// inline assembly, which g++ and clang both accept; they differ in how one function enables the intrinsics.
 inline uint32_t crc32c_instruction(uint32_t seed, const void* data, size_t size) noexcept {
     const unsigned char* at = static_cast<const unsigned char*>(data);
     uint32_t crc = ~seed;
@@ -76,7 +76,7 @@ inline uint32_t crc32c_instruction(uint32_t seed, const void* data, size_t size)
 }
 
 inline bool crc32c_has_instruction() noexcept {
-    constexpr unsigned long HAS_CRC32 = 1 << 7;  // HWCAP_CRC32, which is in a header of the kernel
+    constexpr unsigned long HAS_CRC32 = 1 << 7;  // the value of HWCAP_CRC32, copied so that no kernel header is needed
     static const bool found = (getauxval(AT_HWCAP) & HAS_CRC32) != 0;
     return found;
 }

@@ -21,8 +21,11 @@ from tenure._core.vec cimport Vec
 
 cdef enum EvaluationCode:
     EVALUATION_DONE = 0         # `answer` has the result, which may be an error reply
-    EVALUATION_BLOCKED = 1        # the request waits and changed nothing: retry it when `woken` returns its ticket
-    EVALUATION_PAUSED = 2       # unfinished: call `resume`. Meanwhile nothing else is evaluated; see `while_paused`
+    # the request changed nothing, and waits (as BLPOP does): evaluate it again when `woken` returns its ticket
+    EVALUATION_BLOCKED = 1
+    # A long request is unfinished: call `resume` to continue it. Until it ends, no other request is evaluated, but
+    # `while_paused` may answer some.
+    EVALUATION_PAUSED = 2
     EVALUATION_MALFORMED = 3    # not a valid request for this machine: nothing was changed
     EVALUATION_NO_MEMORY = 4    # out of memory for the answer or the changes: nothing was changed
     EVALUATION_TOO_LARGE = 5    # a value would exceed the size limit: nothing was changed
@@ -37,24 +40,27 @@ cdef struct Committed:
     uint32_t size
 
 cdef enum Heard:
-    # Which members have reported their build to the leader: not all voters, all voters, or all voters and learners.
+    # Which members have told the leader what version of tenure they run. HEARD_SOME: at least one voter has not.
+    # HEARD_VOTERS: all voters have, but not all learners. HEARD_ALL: all voters and learners have.
     HEARD_SOME = 0
     HEARD_VOTERS = 1
     HEARD_ALL = 2
 
 cdef struct Builds:
-    # What a leader knows about the builds that the members run.
+    # What a leader knows about the versions of tenure (the builds) that the members run.
     uint32_t lowest             # the lowest `Evaluation.kinds` among the members that have reported their build
     Heard heard                 # which members have reported their build
-    int64_t trial_ms            # how long all members must know a new kind of change before one is written
+    # how long the leader waits, once all members understand a new kind of change, before it logs changes of that kind
+    int64_t trial_ms
 
 cdef struct Evaluation:
     # Each type of change in a log entry has a number, its kind. This field is the highest kind that this version of
     # tenure understands, 1 to 255. Members may run different versions.
     uint32_t kinds
-    # Lets the machine decide which kinds of changes it may log. The machine may add a change that records the decision.
-    # Called on the leader, between entries: after `lead` and at each tick. Until the first call, the machine logs only the
-    # kinds that every build knows.
+    # Tells the machine what the members' versions of tenure understand, so that it can decide which kinds of changes it
+    # may log. The machine may record that decision as a change in the next entry. Called on the leader, between
+    # entries: after `lead` and at each tick. Until the first call, the machine logs only the kinds that every version
+    # knows.
     void (*agree)(void* self, const Builds* builds, int64_t now_ms) noexcept nogil
     # Applies one or more consecutive entries as `StateMachine.apply` would, but shows readers only the last state. Stops
     # early at `deadline_ns` (CLOCK_MONOTONIC). Returns how many it applied. 0: nothing changed; apply them one by one.
@@ -69,8 +75,9 @@ cdef struct Evaluation:
     void (*allow_eviction)(void* self, uint32_t policy, uint32_t databases) noexcept nogil
     # On any member: whether the machine records which keys are read, to choose what to evict.
     bint (*records_reads)(const void* self) noexcept nogil
-    # On any member, every 50 ms: points `records` at the new records of key reads and returns their count. The host sends
-    # them to the other members. The records are valid until the next call into the machine.
+    # Called on any member, every 50 ms, so that eviction can count the reads on all members. Points `records` at the
+    # new records of which keys were read here, and returns their count. The host sends the records to the other
+    # members. The records are valid until the next call into the machine.
     size_t (*own_reads)(void* self, const uint64_t** records) noexcept nogil
     # Takes the records of key reads that another member has sent. The values are not validated and may be arbitrary.
     void (*others_reads)(void* self, const uint64_t* records, size_t count) noexcept nogil
@@ -83,11 +90,13 @@ cdef struct Evaluation:
     # Shows the machine an entry that was received and may never be committed. Called on a member that asks for grants
     # (leases for followers), because readers under a grant need to know which keys the entry would change.
     void (*examine)(void* self, uint64_t index, const char* entry, uint32_t size) noexcept nogil
-    # On a member that asks for grants (leases for followers): reports that the log ends at `last`. If `examined` is false,
-    # the machine must assume that any entry of the log may change any key.
+    # Tells the machine that the log now ends at index `last`. Called on a member that asks for grants (leases for
+    # followers). If `examined` is false, entries may have bypassed `examine`, so the machine must assume that any entry
+    # of the log may change any key.
     void (*received)(void* self, uint64_t last, bint examined) noexcept nogil
-    # Sets `time_ms` to the group's time that the committed state has reached, and `offset_ms` to what that state adds
-    # to the group's time to get Unix time.
+    # Reads the two clock values of the committed state. `time_ms` receives the group's time (the clock that members
+    # share for TTLs) that the state has reached. `offset_ms` receives what the state adds to that clock to get
+    # Unix time.
     void (*instants)(const void* self, int64_t* time_ms, int64_t* offset_ms) noexcept nogil
     # On the leader, about once a second: passes the median of the voters' wall clocks. The machine adjusts its date
     # (its own Unix time) if the date keeps differing from that median.
@@ -99,9 +108,9 @@ cdef struct Evaluation:
     # Evaluates a request and returns an EvaluationCode. `ticket` identifies it; tickets increase and are never 0.
     int (*evaluate)(
         void* self, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil
-    # Undoes the request that has just returned EVALUATION_DONE, if it made the open entry too large and that entry also
-    # holds earlier requests. Returns whether the request was undone. The host then closes the entry, and evaluates the
-    # request again.
+    # Undoes the request that has just returned EVALUATION_DONE, if its changes made the log entry under construction
+    # too large and that entry also holds earlier requests. Returns whether the request was undone. If so, the host logs
+    # the entry without the request, and evaluates the request again.
     bint (*withdraw)(void* self) noexcept nogil
     # Continues the paused request for about a millisecond. With `give_up`, aborts it and undoes its changes.
     int (*resume)(void* self, Vec[char]* answer, bint give_up) noexcept nogil
@@ -121,12 +130,14 @@ cdef struct Evaluation:
     Blob* (*entry)(void* self, bint* failed) noexcept nogil
     # The size of the payload that `entry` would return now.
     uint64_t (*entry_bytes)(const void* self) noexcept nogil
-    # Reports that the log accepted the entry at `index`. Returns False if out of memory; the member then stops.
+    # Tells the machine that the payload from `entry` was appended to the log at `index`. Returns False if out of
+    # memory; the member then stops.
     bint (*logged)(void* self, uint64_t index) noexcept nogil
-    # The log refused the entry: undo everything evaluated since the last accepted one.
+    # Tells the machine that its pending changes could not be appended to the log. The machine must undo everything that
+    # it has evaluated since the last entry that the log accepted.
     void (*refused)(void* self) noexcept nogil
-    # Adds changes to the next entry that remove some expired keys and other obsolete data. Returns whether more remains
-    # to be removed.
+    # Removes some expired keys and other obsolete data, by adding the deletions to the next log entry. Returns whether
+    # more remains to be removed.
     bint (*collect)(void* self, int64_t now_ms) noexcept nogil
     # The instant at which `collect` has something to do next; INT64_MAX: nothing is scheduled.
     int64_t (*due_ms)(const void* self) noexcept nogil

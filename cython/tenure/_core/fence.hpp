@@ -36,9 +36,9 @@ struct Cover {
 
 constexpr bool is_whole(Cover cover) noexcept { return cover.applied >= cover.received; }
 
-// Returns the `Cover` of the lease, or else of the grant. Like `fence`, it loads the lease word (lease.hpp), reads the
-// clock, and only then loads the indexes. Checking one of the two words is enough: a leader has no grant, and any other
-// member has cleared its lease.
+// Returns which local reads the leader's `lease`, or else a follower's `grant`, allows now. As in `fence`, the order
+// is: load the lease word (lease.hpp), read the clock, and only then load the indexes. Only one of `lease` and `grant`
+// has to be compared with the clock: a leader has no grant, and any other member has cleared its lease.
 inline Cover cover_of(const LeaseWord* lease, const LeaseWord* grant, const std::atomic<int64_t>* applied,
                       const std::atomic<int64_t>* received) noexcept {
     uint64_t word = lease_load(lease);
@@ -80,7 +80,7 @@ inline FenceHandle* fence_retain(FenceHandle* handle) noexcept {
 }
 
 inline void fence_release(FenceHandle* handle) noexcept {
-    // acq_rel: every use before any release happens before the memory is freed
+    // acq_rel: whatever any thread did before dropping its reference happens before the memory is freed
     if (handle == nullptr || handle->references.fetch_sub(1, std::memory_order_acq_rel) != 1) return;
     lease_release(handle->lease);
     lease_release(handle->grant);

@@ -45,11 +45,13 @@ cdef extern from "tenure/_core/read_counts.hpp" namespace "tenure" nogil:
 
 
 cdef class Fence:
-    cdef LeaseWord* lease                                 # borrowed from `handle`: saves an indirection on the hot path
+    # a copy of `handle`'s pointer, without a reference of its own; saves an indirection on the hot path
+    cdef LeaseWord* lease
     cdef LeaseWord* grant
     cdef AppliedWord* applied
     cdef FenceHandle* handle                              # this object owns one reference; the pointer is set only once
-    cdef ReadCounts counts                                # hits and misses of the reads made from Python
+    # counts the reads from Python that a lease or a grant covered (hits), and those that asked a quorum (misses)
+    cdef ReadCounts counts
 
     @staticmethod
     cdef Fence wrap(LeaseWord* lease, LeaseWord* grant, AppliedWord* applied)
@@ -63,7 +65,8 @@ cdef class FencedRead:
 cdef class ClosableFence:
     cdef Fence fence
     cdef atomic[bint] closed
-    # the C interface's `ReadHandle` (read_source.pyx), which is closed together with this fence, or None; set once
+    # The `ReadHandle` (read_source.pyx) through which C callers read, or None. Closing this fence also closes the
+    # handle. Set only once.
     cdef readonly object read_handle
 
 

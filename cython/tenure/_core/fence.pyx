@@ -72,7 +72,7 @@ cdef class Fence:
 
 @cython.final
 cdef class FencedRead:
-    """A fence with a fallback for when the lease is not valid, so that `lease_read` is one compiled call."""
+    """Provides `lease_read` as one compiled call: checks the lease or grant, and calls `fall_back` if that fails."""
 
     def __cinit__(self, Fence fence not None, fall_back not None):
         """
@@ -109,7 +109,10 @@ def _set_clock_source(int clock_id) -> None:
 
 @cython.final
 cdef class ClosableFence:
-    """A fence that one user can close for itself, while the member and its other users continue."""
+    """Wraps a member's `Fence` (the lease check before a local read) for one user, such as a `Coordinator`.
+
+    After `close`, checks through this wrapper fail. The member and its other users are not affected.
+    """
 
     def __cinit__(self, Fence fence not None, read_handle=None):
         self.fence = fence

@@ -96,7 +96,7 @@ inline LeaseWord* lease_retain(LeaseWord* lease) noexcept {
 }
 
 inline void lease_release(LeaseWord* lease) noexcept {
-    // acq_rel: every use before any release happens before the memory is freed
+    // acq_rel: whatever any thread did before dropping its reference happens before the memory is freed
     if (lease == nullptr || lease->references.fetch_sub(1, std::memory_order_acq_rel) != 1) return;
     LeaseRegistry* registry = lease->registry;
     pthread_mutex_lock(&registry->lock);
@@ -125,8 +125,8 @@ constexpr uint64_t lease_expiry_units(int64_t until_ns) noexcept {
 
 // Whether the lease in `word`, a value from `lease_load`, is valid at `now_ns`. False if the clock failed and gave 0.
 #ifdef TENURE_WITHOUT_EXPIRY_CHECK
-// UNSAFE, and only ever built by the test that must find stale reads without the check (tests/faults/): a lease, once
-// given, lasts until it is withdrawn. setup.py keeps such a build out of every package.
+// UNSAFE: this variant ignores the expiry, so a lease lasts until it is withdrawn. Only one test builds it
+// (tests/faults/), and that test must then detect stale reads. setup.py keeps such a build out of every package.
 constexpr bool lease_covers(uint64_t word, int64_t now_ns) noexcept { return now_ns > 0 && lease_expiry_of(word) != 0; }
 #else
 constexpr bool lease_covers(uint64_t word, int64_t now_ns) noexcept {
@@ -142,10 +142,11 @@ inline uint64_t lease_load(const LeaseWord* lease) noexcept {
 
 inline bool lease_valid(LeaseWord* lease, int64_t now_ns) noexcept { return lease_covers(lease_load(lease), now_ns); }
 
-// Returns the current generation; 0 once closed. Read it before asking the quorum, and pass it to `lease_extend`.
+// Returns the lease's generation, a counter that each invalidation advances; 0 once closed. Read it before asking the
+// quorum, and pass it to `lease_extend`, which then fails if the lease was invalidated in between.
 inline uint32_t lease_generation(LeaseWord* lease) noexcept { return lease_generation_of(lease_load(lease)); }
 
-// The lease's current expiry, rounded; 0 = no lease.
+// Returns when the lease expires, on the lease clock, rounded down to a multiple of 2^20 ns; 0 = no lease.
 inline int64_t lease_expiry_ns(LeaseWord* lease) noexcept {
     return static_cast<int64_t>(lease_expiry_of(lease_load(lease)) << LEASE_UNIT_SHIFT);
 }

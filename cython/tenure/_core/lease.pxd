@@ -18,7 +18,7 @@ cdef extern from "tenure/_core/lease.hpp" namespace "tenure" nogil:
     LeaseWord* lease_retain(LeaseWord* word) noexcept
     void lease_release(LeaseWord* word) noexcept
     bint lease_valid(LeaseWord* word, int64_t now_ns) noexcept
-    uint32_t lease_generation(LeaseWord* word) noexcept   # 0 = closed
+    uint32_t lease_generation(LeaseWord* word) noexcept   # a counter that each invalidation advances; 0 = closed
     bint lease_extend(LeaseWord* word, int64_t until_ns, uint32_t generation) noexcept
     void lease_invalidate(LeaseWord* word) noexcept
     void lease_close(LeaseWord* word) noexcept
@@ -26,7 +26,8 @@ cdef extern from "tenure/_core/lease.hpp" namespace "tenure" nogil:
 
 
 cdef class Lease:
-    cdef LeaseWord* word                                  # one reference, from __cinit__ to __dealloc__, never replaced
+    # this object owns one reference, from __cinit__ to __dealloc__; the pointer is never replaced
+    cdef LeaseWord* word
 
     @staticmethod
     cdef Lease wrap(LeaseWord* word)                      # the wrapper takes its own reference to `word`

@@ -47,16 +47,16 @@ cdef class Lease:
         """Move the expiry to `until_ns` (nanoseconds, rounded down to 2^20 ns) and return True.
 
         Changes nothing and returns False when `generation` is no longer current, the lease is closed, or its expiry is
-        already at least as late. Sample `generation` before the operation that proves the quorum.
+        already at least as late. Read `generation` before asking the quorum to confirm the leadership.
         """
         return lease_extend(self.word, until_ns, generation)
 
     def invalidate(self) -> None:
-        """Withdraw the lease: the next generation begins without one, and extensions of older generations fail."""
+        """Withdraw the lease and advance `generation`, so that `extend` fails for any earlier generation."""
         lease_invalidate(self.word)
 
     def __call__(self) -> None:
-        """Call `invalidate`, so that the lease itself can be any engine's callback for the loss of leadership."""
+        """Call `invalidate`, so that a `Lease` can be passed to any engine as its callback for lost leadership."""
         lease_invalidate(self.word)
 
     def close(self) -> None:

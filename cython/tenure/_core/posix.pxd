@@ -60,7 +60,7 @@ cdef extern from "<sys/epoll.h>" nogil:
 
 
 cdef extern from "tenure/_core/posix.hpp" namespace "tenure" nogil:
-    const int64_t WAIT_FOREVER                            # -1
+    const int64_t WAIT_FOREVER                            # -1: the `deadline_ns` of a wait without a timeout
 
     # Sleeps while `word` is `expected`. Returns 0 if woken, or EAGAIN, ETIMEDOUT or EINTR. The deadline is an instant of
     # CLOCK_MONOTONIC; a negative one means no timeout.

@@ -60,7 +60,8 @@ cdef size_t queue_pop_batch(Queue* queue, void** items, size_t limit) noexcept n
 
 
 cdef void queue_close(Queue* queue) noexcept nogil:
-    # relaxed: producers claim positions in this same word, so each push is either before the close or refused
+    # relaxed: a push claims its position by a compare-and-swap on `tail` too, so each push either comes before the
+    # close or sees the bit and is refused
     queue.tail.fetch_or(QUEUE_CLOSED_BIT, memory_order_relaxed)
 
 

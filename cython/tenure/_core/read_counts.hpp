@@ -22,7 +22,8 @@ inline unsigned thread_id() noexcept {
     if (__builtin_expect(id == 0, 0)) id = unsigned(syscall(SYS_gettid));
     return id;
 }
-// The threads of a pool mostly have consecutive ids, and so different stripes.
+// Chooses the hit counter (stripe) of this thread. The threads of a pool mostly have consecutive ids, and so get
+// different counters.
 inline unsigned hit_stripe() noexcept { return thread_id() % HIT_STRIPES; }
 #else
 constexpr unsigned HIT_STRIPES = 1;

@@ -27,8 +27,11 @@
 
 namespace tenure {
 
-constexpr uint32_t READ_COUNTERS = 64;          // this many threads can read without sharing a cache line
-constexpr uint64_t NO_PROCESS = ~uint64_t{0};   // matches no generation, not even the 0 that a forked child starts with
+// How many counters of active readers a `Source` has. This many threads can read without sharing a cache line.
+constexpr uint32_t READ_COUNTERS = 64;
+// A value that never equals a process's number (its generation, see generation.hpp), not even the 0 that a forked child
+// starts with.
+constexpr uint64_t NO_PROCESS = ~uint64_t{0};
 
 struct ReadTarget {
     const LeaseWord* lease;
@@ -68,9 +71,12 @@ struct alignas(64) ReadCounter {
 };
 
 struct Source {
-    std::atomic<uint64_t> open_in{NO_PROCESS};  // which process may read `target`, by its `generation_now()`
+    // the `generation_now()` of the one process that may read `target`; NO_PROCESS while the source is closed
+    std::atomic<uint64_t> open_in{NO_PROCESS};
     ReadTarget target{};
-    uint64_t counted_in = NO_PROCESS;           // which process's threads `counters` counts; differs after a fork
+    // The `generation_now()` of the process whose readers are counted in `counters`. A forked child finds its parent's
+    // value here, and so knows that the counts are not its own.
+    uint64_t counted_in = NO_PROCESS;
     FenceHandle* fence = nullptr;               // owns the lease, grant and index, if the member is in this process
     std::atomic<int64_t> references{1};
     ReadCounter counters[READ_COUNTERS];
@@ -114,7 +120,7 @@ inline void source_open(Source* source, const ReadTarget* target) noexcept {
 // ---- functions for any thread
 
 inline void source_release(Source* source) noexcept {
-    // acq_rel: every use before any release happens before the memory is freed
+    // acq_rel: whatever any thread did before dropping its reference happens before the memory is freed
     if (source == nullptr || source->references.fetch_sub(1, std::memory_order_acq_rel) != 1) return;
     fence_release(source->fence);
     delete source;
@@ -134,7 +140,7 @@ inline Handle* handle_retain(Handle* handle) noexcept {
 }
 
 inline void handle_release(Handle* handle) noexcept {
-    // acq_rel: every use before any release happens before the memory is freed
+    // acq_rel: whatever any thread did before dropping its reference happens before the memory is freed
     if (handle == nullptr || handle->references.fetch_sub(1, std::memory_order_acq_rel) != 1) return;
     source_release(handle->source);
     delete handle;
@@ -144,7 +150,8 @@ inline void handle_release(Handle* handle) noexcept {
 // the counter at zero.
 inline void read_end(ReadCounter* counter) noexcept { counter->readers.fetch_sub(1, std::memory_order_release); }
 
-// Makes `handle->source->target` readable until `read_end` is called with the result. Null if there is no target.
+// Begins a read: `handle->source->target` stays valid until the caller passes the returned counter to `read_end`.
+// Returns null if the handle is closed, or if the source is not open in this process.
 inline ReadCounter* read_begin(Handle* handle) noexcept {
     static std::atomic<uint32_t> threads{0};
     // relaxed: this only spreads threads over the counters, and any counter is correct

@@ -36,9 +36,11 @@ cdef extern from "tenure/_core/read_source.hpp" namespace "tenure" nogil:
 
 cdef class ReadSource:
     cdef Source* source         # this object owns one reference; the pointer is set only once
-    cdef object keeps           # owns the memory of the target
+    # the object that owns the memory that `source.target` points into; referenced to keep that memory alive
+    cdef object keeps
 
-    cdef ReadTarget own_target(self) noexcept                       # a target with the fence's lease and index, but no keys
+    # Returns a target that has the lease and applied index of the `Fence` given to the constructor, but no keys.
+    cdef ReadTarget own_target(self) noexcept
     # Replaces the target, after waiting for its readers. A null `target` closes the source.
     cdef void point_at(self, const ReadTarget* target, object keeps) noexcept
 
@@ -47,8 +49,9 @@ cdef class ReadHandle:
     cdef Handle* handle         # this object owns one reference; the pointer is set only once
 
 
-# The functions behind the table of `capsule.pyx`. They must be compiled in this module, because each extension module has
-# its own copy of `generation_word` (generation.hpp), and this module initializes its copy.
+# The functions of the C interface, which `capsule.pyx` exports. They must be compiled in this module: they detect a
+# fork through `generation_word` (generation.hpp), of which each extension module has its own copy, and this module
+# initializes its copy.
 cdef Handle* retain(Handle* handle) noexcept nogil
 cdef void release(Handle* handle) noexcept nogil
 cdef int64_t try_lease_read(Handle* handle) noexcept nogil

@@ -38,9 +38,11 @@ if not generation_open():
 
 
 @cython.final
-@cython.no_gc                   # the collector must not free `keeps` during a read; `keeps` forms no cycle with the source
+# The garbage collector must not clear `self.keeps`, which owns the memory that C callers may be reading. Opting out
+# leaks nothing, because `keeps` forms no cycle with the source.
+@cython.no_gc
 cdef class ReadSource:
-    """What handles of the C interface read: the lease and the applied index of `fence`, or nothing without a fence.
+    """Exposes the lease and the applied index of `fence` to the C interface. Starts closed if `fence` is None.
 
     `tenure._store.reads.native_reads` adds the keys of a store.
     """
@@ -72,7 +74,8 @@ cdef class ReadSource:
                 source_withdraw(self.source)
             else:
                 source_open(self.source, target)
-            self.keeps, keeps = keeps, self.keeps   # the previous owner is freed outside the critical section
+            # swap, so that the old `self.keeps` is freed on return, outside the critical section
+            self.keeps, keeps = keeps, self.keeps
 
     def close(self):
         """Close the source: reads through all its handles return TENURE_ASK. May be called repeatedly."""

@@ -9,5 +9,6 @@ cdef enum Rank:
     RANK_CLIENT = 1     # Redis and DynamoDB clients
     RANK_VITAL = 2      # peers, operators, and the connections that an attached process needs
 
-# Whether a listener must refuse the connection that has just got the descriptor `fd`.
+# Whether `fd`, the descriptor of a new connection, is among the highest numbers, which a connection of this `rank` may
+# not use. If so, the listener must refuse the connection.
 cdef bint takes_reserve(int fd, Rank rank) noexcept nogil

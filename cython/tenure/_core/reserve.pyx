@@ -8,7 +8,9 @@ from libc.stdint cimport uint64_t
 from posix.resource cimport RLIMIT_NOFILE, getrlimit, rlimit
 
 cdef enum:
-    RESERVED_DESCRIPTORS = 128  # for the log, snapshots, peers, and whatever else the process does
+    # How many descriptors client connections must leave free: for the log, snapshots, peers, and whatever else the
+    # process does. `takes_reserve` scales the number for other ranks and for a low descriptor limit.
+    RESERVED_DESCRIPTORS = 128
 
 
 cdef bint takes_reserve(int fd, Rank rank) noexcept nogil:

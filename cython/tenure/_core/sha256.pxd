@@ -13,7 +13,8 @@ cdef struct Sha256:
     uint8_t rest[64]                    # the bytes that do not fill a block yet
 
 cdef struct HmacKey:
-    Sha256 inner                        # the hash after the inner key block; each message starts from a copy
+    # the SHA-256 state after hashing the key XOR ipad; each message starts from a copy
+    Sha256 inner
     Sha256 outer
 
 cdef void sha256_begin(Sha256* hash) noexcept nogil

@@ -63,7 +63,7 @@ cdef void sha256_begin(Sha256* hash) noexcept nogil:
 cdef void sha256_add(Sha256* hash, const char* bytes, size_t size) noexcept nogil:
     cdef size_t held = hash.size % SHA256_BLOCK
     cdef size_t part = min(size, SHA256_BLOCK - held)
-    if size == 0:               # an empty password has a null pointer, which memcpy may not be given
+    if size == 0:               # `bytes` may then be null (an empty password), and memcpy must not be given null
         return
     hash.size += size
     if held:

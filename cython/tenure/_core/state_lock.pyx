@@ -94,7 +94,7 @@ cdef class StateLock:
         self.current_greenlet = current_greenlet
         self.greenlets = set()
 
-    # ---- readers
+    # ---- methods for readers
 
     cdef inline bint enter(self, int64_t index) noexcept:
         cdef uint32_t word = self.word.load(memory_order_relaxed)       # relaxed: the compare-and-swap verifies it
@@ -117,7 +117,10 @@ cdef class StateLock:
         return was_overdue
 
     cdef object call(self, object function, int64_t index):
-        """Run `function(machine)` under the read lock, or return `BUSY`. A negative `index` admits only a nested call."""
+        """Run `function(machine)` under the read lock, or return `BUSY` if the state is changing or behind `index`.
+
+        With a negative `index`, the call succeeds only if the caller already holds the read lock.
+        """
         cdef HeldLocks* held = &held_locks
         cdef int position
         if self.current_greenlet is not None:
@@ -157,7 +160,7 @@ cdef class StateLock:
     def try_call(self, function, int64_t index):
         """Return `function(machine)`, or `BUSY` without calling it while the state is changing or is behind `index`.
 
-        With a negative `index`, only a nested call succeeds.
+        With a negative `index`, the call succeeds only if the caller already holds the read lock.
         """
         return self.call(function, index)
 
@@ -172,10 +175,13 @@ cdef class StateLock:
             return self.current_greenlet() in self.greenlets
         return position_of(&held_locks, <void*>self) >= 0
 
-    # ---- the apply thread
+    # ---- methods for the writer, the thread that applies commands
 
     def lock(self) -> bool:
-        """Block new readers. Returns whether no reader is inside; if one is, `drain` must succeed before any change."""
+        """Keep new readers out, without waiting. Returns True if no reader holds the lock.
+
+        After False, `drain` must succeed before the caller changes the state machine.
+        """
         # acq_rel: pairs with the release in `leave`, so finished reads come before the changes to the state. A reader that
         # finds the WRITER bit never enters.
         return self.word.fetch_or(WRITER, memory_order_acq_rel) & ~WRITER == 0
@@ -195,7 +201,10 @@ cdef class StateLock:
         return word == WRITER
 
     def unlock(self, int64_t index) -> None:
-        """Admit readers again: no command is half applied, and the state has reached `index`. The lock need not be held."""
+        """Record that the state has reached `index`, and admit readers again.
+
+        Call only when no command is half applied. An earlier call of `lock` is not required.
+        """
         # release, both writes: they pair with the acquires in `enter`, so a reader sees everything that was applied
         self.reached.store(index, memory_order_release)
         self.word.fetch_and(~<uint32_t>WRITER, memory_order_release)
@@ -207,7 +216,10 @@ cdef inline bint is_plain_number(object given) noexcept:
 
 @cython.final
 cdef class LeasedRead:
-    """`Coordinator.read` as one compiled call, for as long as a lease or a grant holds and nothing is being applied."""
+    """The fast path of `Coordinator.read`, as one compiled call.
+
+    It serves reads while a lease or a grant is valid and nothing is being applied. Other reads go to `fall_back`.
+    """
 
     cdef ClosableFence fence
     cdef StateLock lock

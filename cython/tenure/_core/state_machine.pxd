@@ -30,7 +30,8 @@ cdef struct StateMachine:
     # A hash of everything applied so far. It is equal on all members at the same index.
     uint64_t (*hash)(void* self) noexcept nogil
     void (*release)(void* self) noexcept nogil
-    # Optional. If set, the leader evaluates proposals as requests, and `apply` receives their effects.
+    # Optional. If set, only the leader runs each proposed command (evaluation.pxd). The log carries the resulting
+    # changes, and `apply` receives those instead of the command.
     const Evaluation* evaluation
 
     # Begins a dump, which serializes the current state for a snapshot. The dump pins that state, so later entries do
@@ -44,9 +45,10 @@ cdef struct StateMachine:
     # `load_feed` takes the bytes in order, split anywhere. `load_begin` returns null if out of memory.
     void* (*load_begin)(void* self) noexcept nogil
     int (*load_feed)(void* load, const char* bytes, size_t size) noexcept nogil
-    int (*load_end)(void* load) noexcept nogil          # checks that the dump is complete and valid; adopts nothing yet
-    # Replaces the machine's state by the loaded one, on the applying thread or before that thread starts. To bound the
-    # work, the old state may be left in the load and freed by `load_close`.
+    # Checks that the bytes fed form a complete and valid dump. The machine's state stays as it is until `load_adopt`.
+    int (*load_end)(void* load) noexcept nogil
+    # Replaces the machine's state by the loaded one, on the applying thread or before that thread starts. To keep this
+    # call short, the machine may move its old state into `load`, for `load_close` to free later.
     int (*load_adopt)(void* self, void* load) noexcept nogil
     void (*load_close)(void* load) noexcept nogil       # frees the load, on any one thread; may take long
 

@@ -2,10 +2,10 @@
 // return value. Elements are trivially copyable (plain structs whose owned pointers their owner releases), so an array
 // may itself be a member of a plain struct and moves by copying its bytes. It never runs constructors or destructors.
 //
-// A Vec<char> is also the writer of all output of variable length. No method writes beyond the capacity:
+// A Vec<char> is also the buffer for all output of variable length. No method writes beyond the capacity:
 //
 //   append, assign, extend   allocate what they need, and return whether they could.
-//   put, put_byte            follow a `reserve` or a `borrow`, where a failure half way must be ruled out beforehand. If
+//   put, put_byte            are for output that must not fail half way: call `reserve` or `borrow` first. If
 //                            the reservation was too small, they allocate. If that is impossible, they write nothing and
 //                            set `failed`, which the consumer of the output checks.
 //
@@ -38,7 +38,7 @@ struct Vec {
     T* data;
     std::size_t size;
     std::size_t capacity;  // size <= capacity
-    bool failed;           // a `put` was dropped since the last `clear`
+    bool failed;           // a `put` or `put_byte` found no space and wrote nothing; reset by `clear`
     bool borrowed;         // `data` is the caller's memory: it neither grows nor is freed
 #ifdef TENURE_POISONS
     std::size_t poisoned;  // how many elements at the end of the capacity are poisoned for AddressSanitizer
@@ -126,8 +126,8 @@ struct Vec {
         std::memcpy(static_cast<void*>(end), elements, count * sizeof(T));
     }
 
-    // Ensures capacity for `count` more elements. Unlike reserve(size + count), this cannot overflow, and does not
-    // poison the rest of a larger, earlier reservation for AddressSanitizer.
+    // Ensures capacity for `count` more elements. Differs from reserve(size + count) in two ways: the sum cannot
+    // overflow, and under AddressSanitizer a larger, earlier reservation stays writable.
     bool provide(std::size_t count) noexcept {
         if (__builtin_expect(count > capacity - size, 0) && !grow(count)) return false;
 #ifdef TENURE_POISONS

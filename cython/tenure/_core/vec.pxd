@@ -1,6 +1,6 @@
 """A growable array whose growth returns a code instead of throwing. A zeroed struct holds an empty one.
 
-A `Vec[char]` is also the writer of all output of variable length; `vec.hpp` has the rules.
+A `Vec[char]` is also the buffer for all output of variable length; `vec.hpp` has the rules.
 """
 
 
@@ -9,7 +9,8 @@ cdef extern from "tenure/_core/vec.hpp" namespace "tenure" nogil:
         T* data
         size_t size
         size_t capacity
-        bint failed             # a `put` was dropped since the last `clear`, so the contents must not be used
+        # a `put` since the last `clear` found no space and wrote nothing, so the contents must not be used
+        bint failed
         T& operator[](size_t index) noexcept
         # Reserves capacity for `wanted` elements in total. The reservation lasts until the next `reserve` or `clear`.
         bint reserve(size_t wanted) noexcept
@@ -27,9 +28,11 @@ cdef extern from "tenure/_core/vec.hpp" namespace "tenure" nogil:
         # The next three allocate as needed. False or null means out of memory, and nothing was added. `elements` must not
         # point into the array.
         bint append(const void* elements, size_t count) noexcept
-        bint assign(const void* elements, size_t count) noexcept    # afterwards `data` is not null
+        # Replaces the contents. After a success `data` is not null, even if `count` is 0.
+        bint assign(const void* elements, size_t count) noexcept
         T* extend(size_t count) noexcept            # adds elements that the caller fills in
 
-        # The next two append to memory that was reserved or borrowed. They set `failed` if they have to drop a write.
+        # The next two append to memory that was reserved or borrowed. If that is too small and the array cannot grow,
+        # they write nothing and set `failed`.
         void put(const void* elements, size_t count) noexcept
         void put_byte(char byte) noexcept

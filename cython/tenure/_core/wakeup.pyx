@@ -22,7 +22,8 @@ cdef enum:
 
 
 cdef void wakeup_notify(Wakeup* wakeup) noexcept nogil:
-    # release: the notifier's work is visible to the sleeper; the value read decides only whether to call the kernel
+    # release: the sleeper sees what this thread wrote before notifying. No acquire is needed, because the old state
+    # only decides whether to call `futex_wake`.
     if wakeup.state.exchange(TOLD, memory_order_release) == ASLEEP:
         futex_wake(&wakeup.state, 1)
 
@@ -77,7 +78,8 @@ cdef void loop_wakeup_drain(LoopWakeup* wakeup) noexcept nogil:
 
 cdef bint loop_wakeup_notify(LoopWakeup* wakeup) noexcept nogil:
     cdef uint64_t one = 1
-    # acq_rel: orders the notifier's work before the loop's next check; of several notifiers only the first writes
+    # acq_rel: the work that this thread has queued is visible when the loop next checks its queues. The exchange also
+    # clears `armed`, so of several notifiers only the first writes to the eventfd.
     if wakeup.armed.exchange(0, memory_order_acq_rel) == 0:
         return False
     # EAGAIN is ignored: the eventfd's counter is then full, so the descriptor is readable and the loop wakes anyway

@@ -100,7 +100,8 @@ cdef void publish_and_answer(Member* m, uint64_t last, int64_t now_ns) noexcept 
     applied_publish(m.applied, last)
     raft_applied(m.raft, last, now_ns)
     divergence_note(m)
-    publish_gauges(m)       # first, so that a caller that has its answer never reads an older status
+    # publish the member's status before answering, so that a caller that has its answer never reads an older status
+    publish_gauges(m)
     cdef int64_t applied_ns = clock_now_ns() if m.answers.size else 0
     for i in range(m.answers.size):
         histogram_add(&m.history.write, applied_ns - m.answers.data[i].began_ns, 1)
@@ -126,7 +127,8 @@ cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept 
     If the Raft core rejects the change, every member ignores it. The proposer still gets OUTCOME_OK.
     """
     if raft_apply_conf_change(m.raft, entry, now_ns) == OK and m.group == 0:
-        roster_learn(m.roster, entry)   # records new addresses; an invalid one only makes its member unreachable
+        # record the peer addresses that the entry carries; an invalid address only makes that peer unreachable
+        roster_learn(m.roster, entry)
     return m.raft.failed == OK
 
 
@@ -147,7 +149,10 @@ cdef inline bint is_command(const Entry* entry) noexcept nogil:
 
 
 cdef size_t apply_batch(Member* m, int64_t deadline_ns) noexcept nogil:
-    """Offer the machine the next commands in one call. Returns how many were applied; 0: use `apply_entry`."""
+    """Try to apply several committed commands in one call to the state machine. Returns how many were applied.
+
+    After 0, the caller must apply the entries one by one, with `apply_entry`.
+    """
     cdef Committed batch[MAX_TOGETHER]
     cdef const Entry* waiting = &m.to_apply.data[m.apply_head]
     cdef size_t count = 0, limit = min(m.to_apply.size - m.apply_head, <size_t>MAX_TOGETHER), i
@@ -198,7 +203,7 @@ cdef inline bint may_begin_batch(const Member* m) noexcept nogil:
 
 
 cdef bint apply_native(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil:
-    """Apply committed entries until none is left or the pass has used its time. Returns whether any are left."""
+    """Apply committed entries until none is left or `deadline_ns` has passed. Returns whether any are left."""
     cdef bint takes_batches = m.machine.evaluation != NULL
     cdef size_t count = 0, batched
     cdef int code = OK
@@ -243,7 +248,8 @@ cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t cou
     cdef size_t used = 0, i
     cdef uint64_t last = 0
     memset(&none, 0, sizeof(none))
-    # After a rollback (`skipped_commands.pyx`), the first results may be for replayed entries, which were already answered.
+    # Skip leading results whose entries were already answered. They can occur after a command has raised: the machine
+    # then rolls back to a snapshot and replays earlier entries (`skipped_commands.pyx`).
     if m.apply_head < m.to_apply.size and m.to_apply.data[m.apply_head].index + count > index + 1:
         used = m.to_apply.data[m.apply_head].index + count - index - 1
     while m.apply_head < m.to_apply.size and m.to_apply.data[m.apply_head].index <= index:
@@ -295,7 +301,8 @@ cdef inline bint may_take_ready(const Member* m) noexcept nogil:
 cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil:
     cdef const Raft* r = m.raft
     if r.told_role != r.role or r.told_lead != r.lead:
-        # the role or leader has changed: listeners would get that event long before the published status shows it
+        # The role or leader has changed since the last Ready. Taking a Ready now would announce the change to event
+        # listeners long before the member's published status shows it.
         return False
     return (
         r.log.persisting >= raft_last_index(r) and r.log.applied >= r.log.committed and may_take_ready(m)

@@ -1,4 +1,4 @@
-"""Starts a host's listener for peers, whose messages `arrivals.pyx` dispatches."""
+"""Makes a host listen for connections from its peers. `arrivals.pyx` dispatches the messages that arrive."""
 
 from tenure._host.host_state cimport Host
 from tenure._net.transport cimport TransportConfig

@@ -50,8 +50,8 @@ cdef void unreachable(void* context, uint64_t peer) noexcept nogil:
     cdef PeerStatistics link
     cdef Replica* r
     cdef uint32_t group
-    # If the peer is still connected, a full send queue dropped a message, and nothing needs to be done. Earlier
-    # messages still arrive, and the peer reports any gap in its log.
+    # If the peer is still connected, this call only means that a message was dropped because the send queue was full.
+    # Nothing needs to be done: earlier messages still arrive, and the peer reports any gap in its log.
     if transport_statistics(host.transport, peer, &link) and link.connected:
         return
     for group in range(host.replicas.size):
@@ -78,7 +78,7 @@ cdef void reconnected(Host* host, uint64_t peer, bint inbound) noexcept nogil:
 
 
 cdef bint is_first_greeting(Host* host, uint64_t peer) noexcept nogil:
-    """Whether the greeting that has just arrived is the first on its connection.
+    """Whether the greeting (the frame in which a peer describes itself) just received is its connection's first.
 
     Greetings are repeated periodically. Only the first shows that the peer has begun to use a new connection.
     """

@@ -17,7 +17,8 @@ from tenure._raft.state cimport Raft
 # The initial state is all zeros. Times are CLOCK_MONOTONIC.
 cdef struct DiskLag:
     int64_t checked_ns           # the time of the last check
-    int64_t behind_ns           # since when a majority has been ahead of this disk; 0 = no majority is ahead
+    # when a majority of the voters got ahead of the leader's disk; 0 = no majority is ahead now
+    int64_t behind_ns
     int64_t lost_ns             # the total time spent behind a majority; shrinks while this disk keeps up
 
 # Call at every tick. Returns the voter that should lead instead, or 0.

@@ -7,21 +7,27 @@ from tenure._raft.types cimport LEADER
 
 cdef enum:
     TOLERATED_NS = 100000000    # a shorter lag is normal variation between disks, and is not counted
-    # leadership is transferred at this accumulated lag, which costs clients more time than an election would
+    # The leader hands over once its disk's accumulated lag (`lost_ns`) reaches this value. That much lag costs clients
+    # more time than an election would.
     HAND_OVER_NS = 3000000000
-    FADES = 8                   # the lag decays this many times more slowly than it grows
-    # the most time that one check may count: a longer gap between checks means a paused process, not a slow disk
+    # while the disk keeps up, the accumulated lag shrinks by the elapsed time divided by this
+    FADES = 8
+    # The most elapsed time that one call of `disk_lag_successor` counts. A longer gap between calls means a paused
+    # process, not a slow disk.
     LONGEST_GAP_NS = 500000000
 
 
 cdef uint64_t best_without(const Raft* r) noexcept nogil:
-    """Return the voter with the longest log if a majority of the voters is ahead of the leader's disk; else 0."""
+    """Return the voter with the longest log if a majority of the voters is ahead of the leader's disk; else 0.
+
+    Only a voter that is ahead, and whose state machine does not hang, can be chosen.
+    """
     cdef const Progress* p
     cdef const Progress* best = NULL
     cdef int32_t voters = 0, ahead = 0
     cdef size_t i
     if r.configuration.outgoing_count != 0:
-        return 0                # a joint change of membership is in progress, and will end soon
+        return 0                # no hand-over during a joint membership change, which will end soon
     for i in range(r.progress.size):
         p = &r.progress.data[i]
         if p.is_learner:

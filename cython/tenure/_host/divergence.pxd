@@ -12,7 +12,7 @@ cdef void divergence_note(Member* m) noexcept nogil
 cdef void divergence_add(Member* m, uint64_t index, uint64_t hash) noexcept nogil
 # As leader, about once a second: send the latest hashes to all members.
 cdef void divergence_tick(Member* m, int64_t monotonic_ns) noexcept nogil
-# The group that a frame is for, or 0xFFFFFFFF if the frame is malformed.
+# Returns the Raft group that a DATA_HASHES frame is for, or 0xFFFFFFFF if the frame is too short for its header.
 cdef uint32_t divergence_group(const char* bytes, uint32_t size) noexcept nogil
 # Compares a peer's hashes with this member's. Returns False if the states differ and the peer is the leader.
 # This member must then fail.

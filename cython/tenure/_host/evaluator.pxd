@@ -19,8 +19,9 @@ from tenure._host.member cimport Member
 from tenure._host.waiter cimport Caller, Completion
 
 cdef enum:
-    # The caller gave up before the request was evaluated. The store was not consulted, so an earlier send of the same
-    # request may have been executed. With OUTCOME_GIVEN_UP, the store was consulted and had no record of such a send.
+    # The caller gave up before the request was evaluated. If the request was a retry, an earlier attempt may have been
+    # executed: the store was not checked for one. In contrast, OUTCOME_GIVEN_UP means that the store was
+    # checked and had no record of an earlier attempt.
     OUTCOME_DROPPED = 110
 
 cdef struct Request:
@@ -34,7 +35,10 @@ cdef struct Evaluated:
 
 cdef struct Batch:
     # The requests that were evaluated between two log entries. They are answered together.
-    Completion completion       # gets the outcome of the entry or ReadIndex; must be first, for a cast to Batch*
+
+    # Receives the outcome of the batch's log entry or, for a batch that changed nothing, of its ReadIndex. Must be the
+    # first field, because the callbacks cast its address to Batch*.
+    Completion completion
     Evaluator* evaluator
     uint64_t term
     # the answers wait until this index is applied: the batch's own entry, or else the last entry before the batch
@@ -44,20 +48,25 @@ cdef struct Batch:
 cdef struct Evaluator:
     Member* member
     const Evaluation* machine   # the state machine's functions; each takes `member.machine.self`
-    uint64_t term               # the term in which this member leads and evaluates requests; 0 = it does not
+    uint64_t term               # the term in which this member leads and evaluates requests; 0 while not evaluating
     Builds builds               # which kinds of store changes the members' versions can apply; the host updates this
     uint64_t last_ticket
-    uint64_t last_logged        # the index of the last entry that this evaluator logged, or inherited from earlier terms
+    # The index of the last entry that this evaluator logged in `term`. Until it logs one, the index that was applied
+    # when evaluation began, which covers the entries inherited from earlier terms.
+    uint64_t last_logged
     Vec[Request] held           # the queue of requests that wait for evaluation; its head is at `held_from`
     size_t held_from
     uint64_t held_bytes
     uint64_t under_way          # the number of requests in flight: logged in `term`, and without an outcome yet
-    int64_t gather_until_ns     # CLOCK_MONOTONIC: held requests wait for a larger batch until then; 0: not waiting
-    Request paused              # a long request that continues in the next pass; `paused.request` is null if none
-    Vec[Request] waiting        # blocked requests, sorted by ticket
+    # Until this time (CLOCK_MONOTONIC), the requests in `held` wait for more to share their log entry. 0: no such wait.
+    int64_t gather_until_ns
+    # a long request, such as a script, that continues in the next loop iteration; `paused.request` is null if none
+    Request paused
+    Vec[Request] waiting        # requests that are blocked until some event, as BLPOP is; sorted by ticket
     Vec[char] answer            # the buffer for the current request's answer; keeps a paused request's partial answer
-    Vec[char] aside             # the answer of a request served while another is paused
-    int64_t aside_at_ns         # while a request is paused: when to check next if any in `held` can be answered
+    Vec[char] aside             # a second answer buffer, for requests answered while `paused` occupies `answer`
+    # when to check next whether a request in `held` can be answered without waiting for `paused` to finish
+    int64_t aside_at_ns
     Batch* open                 # the requests evaluated since the last entry; null: none
     # batches that changed nothing, and so have no entry; they wait for a lease check or ReadIndex to confirm leadership
     Vec[Batch*] unfenced
@@ -69,8 +78,9 @@ cdef struct Evaluator:
     uint64_t own_committed      # the index of this evaluator's last applied entry in `own_term`; 0: none
     int32_t own_loss            # the outcome of this member's first failed entry in `own_term`; OUTCOME_OK: none failed
     int64_t collect_at_ns       # CLOCK_MONOTONIC: when to remove expired keys next
-    int64_t check_at_ns          # when to check for callers that have given up
-    int64_t now_ms              # the group's time when last read; never decreases while this member leads
+    int64_t check_at_ns          # CLOCK_MONOTONIC: when to check `waiting` next for callers that have given up
+    # the last reading of the clock that members share for TTLs (the group's time); never decreases while leading
+    int64_t now_ms
     # CLOCK_MONOTONIC: when to compare the store's Unix time with the voters' wall clocks next
     int64_t date_at_ns
 
@@ -84,17 +94,19 @@ cdef bint evaluator_leads(const Evaluator* e) noexcept nogil
 # Evaluates requests, or queues them in `held`; each caller is answered once. Takes ownership of the requests.
 cdef void evaluator_propose(Evaluator* e, Blob** requests, Caller* callers, size_t count, int64_t now_ns) noexcept nogil
 
-# The CLOCK_MONOTONIC deadline for evaluating held requests; INT64_MAX if no batch is being gathered. Accepts null.
+# Returns the time (CLOCK_MONOTONIC) at which the requests in `held` stop waiting for more to share their log entry.
+# Returns INT64_MAX if none wait for that, or if `e` is null.
 cdef inline int64_t evaluator_gathers_until_ns(const Evaluator* e) noexcept nogil:
     return INT64_MAX if e == NULL or e.gather_until_ns == 0 or e.held.size == 0 else e.gather_until_ns
 
-# Call after applying entries. Continues paused and held requests, and answers confirmed batches. Returns whether more work
-# is ready at once.
+# Call after applying entries. Continues the paused request, evaluates queued ones, and answers the batches that changed
+# nothing once leadership is confirmed. Returns whether more work is ready at once.
 cdef bint evaluator_step(Evaluator* e, int64_t now_ns) noexcept nogil
 cdef void evaluator_tick(Evaluator* e, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
 # When `evaluator_tick` is next needed (CLOCK_MONOTONIC); INT64_MAX: no tick is needed.
 cdef int64_t evaluator_due_ns(const Evaluator* e) noexcept nogil
-# Whether any accepted request, other than a blocked one, has no outcome yet.
+# Whether a request is queued or paused, or a batch is in `unfenced` or `followed`. Blocked requests do not count, nor
+# do batches that wait for their own log entry or ReadIndex.
 cdef bint evaluator_busy(const Evaluator* e) noexcept nogil
 # Call after the member has stopped. Answers every request that is left.
 cdef void evaluator_end(Evaluator* e) noexcept nogil

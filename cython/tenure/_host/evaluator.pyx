@@ -3,8 +3,8 @@
 A *batch* is the requests evaluated between two entries. They are answered together, once everything that they saw or
 changed is applied here, and a *fence* (a proof that this member still leads) that began after their arrival has succeeded:
 
-    it changed something:   its entry is applied
-    it changed nothing:     applied >= seen, and then the lease is valid, or a ReadIndex is answered
+    the batch changed something:   its entry is applied
+    the batch changed nothing:     `Batch.seen` is applied, and then the lease is valid, or a ReadIndex is answered
 
 When leadership ends, the machine forgets what it evaluated. A batch whose entry is in the log shares that entry's outcome.
 So does a batch that changed nothing and precedes such an entry: the commit proves that this member led when it evaluated
@@ -60,7 +60,8 @@ from tenure._raft.types cimport ERR_MEMORY, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_
 
 cdef enum:
     HELD_BYTES = 64 << 20
-    ENTRY_BYTES = 1 << 19           # a request that would grow the open log entry beyond this starts a new entry
+    # a request that would grow the log entry under construction beyond this size starts a new entry
+    ENTRY_BYTES = 1 << 19
     COLLECT_EVERY_NS = 100000000
     CHECK_EVERY_NS = 50000000
     PASS_NS = 1000000
@@ -69,7 +70,7 @@ cdef enum:
     GATHER_NS = 1000000
     ASIDE_EVERY_NS = 20000000
     DATE_EVERY_NS = 1000000000
-    MS = 1000000                    # nanoseconds
+    MS = 1000000                    # nanoseconds per millisecond
 
 
 cdef Evaluator* evaluator_new(Member* member) noexcept nogil:
@@ -170,8 +171,9 @@ cdef void batch_logged(
     cdef Batch* b = <Batch*>completion
     blob_release(value)
     if code == ERR_TOO_LARGE and b.evaluated.size > 1:
-        code = ERR_OVERLOADED       # only one request was too large; the others may be retried
-    if b.seen != 0:                 # the log accepted the entry
+        # only one request was too large, so fail the whole batch with an error that lets the others be retried
+        code = ERR_OVERLOADED
+    if b.seen != 0:                 # `seen` is set only once the log has accepted the batch's entry
         if b.term == b.evaluator.term:
             b.evaluator.under_way -= b.evaluated.size
         note_outcome(b.evaluator, b, code)
@@ -190,7 +192,7 @@ cdef void batch_fenced(
 
 
 cdef Batch* open_batch(Evaluator* e) noexcept nogil:
-    """Return the open batch, and create one if there is none. Returns null if out of memory."""
+    """Return the batch that collects newly evaluated requests, creating it if needed. Null if out of memory."""
     if e.open == NULL:
         e.open = <Batch*>calloc(1, sizeof(Batch))
         if e.open != NULL:
@@ -207,7 +209,7 @@ cdef void await_fence(Evaluator* e, Batch* b) noexcept nogil:
 
 
 cdef void close_batch(Evaluator* e, int64_t now_ns) noexcept nogil:
-    """Append what was evaluated since the last entry to the log, if it changed anything."""
+    """End the current batch, and log its changes as one entry. A batch without changes goes to `await_fence`."""
     cdef Batch* b = open_batch(e)
     cdef bint failed = b == NULL
     cdef Blob* entry = NULL
@@ -229,7 +231,8 @@ cdef void close_batch(Evaluator* e, int64_t now_ns) noexcept nogil:
     caller.completion = &b.completion
     member_propose(e.member, &entry, &caller, 1, now_ns)
     after = raft_last_index(e.member.raft)
-    if after == before:                     # the log refused the entry, and the batch's callers were answered
+    if after == before:
+        # the log refused the entry, and `batch_logged` has already given the error to the batch's callers
         if guarded(e, GUARD_REFUSED):
             e.machine.refused(e.member.machine.self)
         return
@@ -312,7 +315,7 @@ cdef void check_clock(Evaluator* e, int64_t now_ns) noexcept nogil:
 
 
 cdef void begin_time(Evaluator* e, int64_t now_ns) noexcept nogil:
-    """As a new leader, resume the group's time and date from the values in the replicated state."""
+    """As a new leader, resume the members' shared clock, and its offset to Unix time, from the replicated state."""
     cdef int64_t time_ms = 0, offset_ms = 0
     e.machine.instants(e.member.machine.self, &time_ms, &offset_ms)
     raft_begin_time(e.member.raft, offset_ms * MS, time_ms * MS, now_ns)
@@ -374,7 +377,10 @@ cdef void park(Evaluator* e, const Request* r) noexcept nogil:
 
 
 cdef inline bint undo_for_own_entry(Evaluator* e, int code) noexcept nogil:
-    """Undo the request that was just evaluated if it needs a log entry of its own. Returns whether it was undone."""
+    """Undo the request that was just evaluated if it needs a log entry of its own. Returns whether it was undone.
+
+    It does if it paused while the batch has earlier requests, or if it overfilled an entry that has their changes.
+    """
     if code == EVALUATION_PAUSED and e.open != NULL:
         e.machine.resume(e.member.machine.self, &e.answer, True)
         return True
@@ -384,7 +390,7 @@ cdef inline bint undo_for_own_entry(Evaluator* e, int code) noexcept nogil:
 cdef inline void spare_neighbours(Evaluator* e) noexcept nogil:
     """If the last request made an entry too large for the log, split off the earlier requests of the open batch.
 
-    Those requests changed nothing, so they need not be refused with the entry.
+    Call only if those earlier requests changed nothing. They then need not fail when the log refuses the entry.
     """
     cdef Batch* b = e.open
     if b != NULL and e.machine.entry_bytes(e.member.machine.self) > e.member.raft.config.max_entry_bytes:
@@ -420,7 +426,7 @@ cdef void evaluate_one(Evaluator* e, const Request* r, int64_t now_ns) noexcept 
 
 
 cdef void serve_woken(Evaluator* e, int64_t now_ns) noexcept nogil:
-    """Evaluate the blocked requests that were woken, ahead of newer requests."""
+    """Retry the blocked requests (such as BLPOP) that may now succeed or have timed out, ahead of newer requests."""
     cdef uint64_t ticket
     cdef size_t low, high, middle
     cdef Request r
@@ -520,12 +526,15 @@ cdef inline bint batch_is_small(const Evaluator* e, size_t count, uint64_t bytes
 
 
 cdef inline bint gathers(const Evaluator* e) noexcept nogil:
-    """Whether the held requests keep waiting for a larger batch."""
+    """Whether the requests queued in `held` should keep waiting for more requests to share their log entry."""
     return e.gather_until_ns != 0 and batch_is_small(e, 0, 0) and clock_monotonic_ns() < e.gather_until_ns
 
 
 cdef void begin_gathering(Evaluator* e, Blob** requests, size_t count, int64_t monotonic_ns) noexcept nogil:
-    """Start gathering a larger batch if `requests` are too few. Call only when no earlier request is held."""
+    """If `requests` would make a small batch, set the deadline until which they wait for more to share their entry.
+
+    Call only when no earlier request is queued in `held`.
+    """
     cdef uint64_t bytes = 0
     cdef size_t i
     e.gather_until_ns = 0
@@ -568,7 +577,7 @@ cdef void evaluator_propose(Evaluator* e, Blob** requests, Caller* callers, size
 
 
 cdef bint go_on(Evaluator* e, int64_t now_ns) noexcept nogil:
-    """Continue the paused request, then the held ones. Returns True, so that the loop runs another pass."""
+    """Continue the paused request, then those queued in `held`. Always returns True, so the host's loop runs again."""
     cdef int64_t deadline_ns = clock_monotonic_ns() + PASS_NS
     cdef Request r
     cdef int code

@@ -76,7 +76,7 @@ cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
 
 cdef enum:
     # A reader that stops in the middle of a read must not keep old states in memory for ever (hazard A5). So its pin on
-    # a replaced state is revoked after this time or this growth of the store, whichever comes first.
+    # an outdated state is revoked after STALL_NS, or once the store has grown by STALL_BYTES, whichever comes first.
     STALL_NS = 100000000
     STALL_BYTES = 32 << 20
     SWEEP_NS = 100000000        # the interval between checks for processes that have exited
@@ -87,9 +87,13 @@ cdef struct Attachment:
     # description, so a free lock shows that the process has exited.
     int fd
     SlotPage* page
-    Vec[Hold*] holds            # `holds[i]` keeps the state that `page.cells[i]` names; null: the cell is free
-    uint64_t cells_changes      # the page's change counter when `holds` was last updated
-    uint64_t stalled            # the oldest version pinned at the last check, if it was outdated; else NO_VERSION
+    # `holds[i]` keeps in memory the version of the store that the process asks for in `page.cells[i]`; null if that
+    # cell is free
+    Vec[Hold*] holds
+    uint64_t cells_changes      # the value of `page.cells_changes` when `holds` was last updated
+    # the oldest version of the store that the process had pinned at the last check, if a newer version was committed by
+    # then; else NO_VERSION
+    uint64_t stalled
     int64_t stalled_ns          # when the pin on version `stalled` was first seen
     uint64_t stalled_bytes      # the store's memory use at `stalled_ns`
 
@@ -100,11 +104,13 @@ cdef struct Export:
     Store* store
     Words* words
     const Journal* journal
-    uint64_t layout             # each attached process gets `layout` and the three offsets in its `SlotPage`
+    # A checksum of this build's struct sizes. It is copied to each attached process's `SlotPage`, together with the
+    # three offsets below, which locate structs in the store's memory.
+    uint64_t layout
     uint32_t shared_offset
     uint32_t words_offset
     uint32_t journal_offset
-    # a list of processes that any thread has admitted, and the loop has not seen yet
+    # newly admitted processes: any thread pushes onto this list, and the loop thread moves them to `attachments`
     atomic[AttachmentPointer] arrivals
     atomic[uint64_t] attached
     atomic[uint64_t] revoked
@@ -112,13 +118,13 @@ cdef struct Export:
     bint is_open
     Member* member              # null if a `Driver` runs the store instead of a host
     Attachment* attachments
-    # Whether the kernel will show readers the death of the loop thread, through a robust futex. If not, no lease is
-    # exported.
+    # Whether the kernel will mark `words.alive` (a robust futex) when the loop thread dies, so that readers notice. If
+    # not, no lease is exported.
     bint guarded
-    int64_t now_ns              # CLOCK_MONOTONIC at the beginning of this pass; 0 before the first pass
+    int64_t now_ns              # CLOCK_MONOTONIC at the beginning of this loop iteration; 0 before the first
     int64_t swept_ns
     int64_t announced           # the applied index when sleeping readers were last woken
-    uint64_t examined           # the end of the journal when watchers were last notified
+    uint64_t examined           # the value of `journal.newest` when processes that watch keys were last notified
 
 
 # ---------------------------------------------------------------------------------------------------------- attachments
@@ -126,8 +132,8 @@ cdef struct Export:
 cdef Attachment* attachments(Export* x) noexcept nogil:
     """Move newly admitted processes into the list of attachments, and return its first element.
 
-    seq_cst pairs with the push in `export_admit`. A process that this load misses pins later, and so sees every state that
-    was published before.
+    The seq_cst load of `arrivals` pairs with the push in `export_admit`. If the load misses a process, that process can
+    pin a state only after the load, and so sees every state that was published before it.
     """
     cdef Attachment* arrived
     cdef Attachment* last
@@ -158,7 +164,7 @@ cdef void detach(Export* x, Attachment** link) noexcept nogil:
 
 
 cdef void revoke_pins(Export* x, Attachment* a) noexcept nogil:
-    """Revoke all of a process's pins on replaced states.
+    """Revoke all the pins by which a process's unfinished reads keep outdated versions of the store in memory.
 
     If only the oldest pin were revoked, each thread of a stopped process could stall the store for another STALL_NS.
     """
@@ -200,8 +206,9 @@ cdef void follow_cell(Versions* v, Hold** hold, uint64_t content) noexcept nogil
 
 cdef void follow_holds(Versions* v, Attachment* a) noexcept nogil:
     """Make the store keep each state that the process lists in `page.cells`. A cell is 0, or 1 + a state's version."""
-    # seq_cst: pairs with the increment in `write_cell` (attached.pyx). Either this load sees a new hold, or the reader sees
-    # that its pin was revoked.
+    # seq_cst: pairs with the increment in `write_cell` (attached.pyx). A reader fills a cell while it has the state
+    # pinned, and then checks the pin. So either this load sees the new cell, or the reader sees that its pin was
+    # revoked.
     cdef uint64_t changes = a.page.cells_changes.load(memory_order_seq_cst)
     cdef size_t i, used
     if changes == a.cells_changes:
@@ -228,13 +235,14 @@ cdef uint64_t pinned_by_attachments(void* self) noexcept nogil:
     cdef Versions* v = x.store.versions
     cdef Attachment* a = attachments(x)
     cdef uint64_t oldest = NO_VERSION
-    # Export the applied index now: `export_flush` runs only after the writers have their answers, which is too late.
+    # Export the applied index now, before clients get the answers to their writes. `export_flush` exports it too, but
+    # only after those answers, which is too late.
     # relaxed: only this thread stores `published`.
     publish_applied(x, (<const Root*>space_at(v.base, v.shared.published.load(memory_order_relaxed))).index)
     while a != NULL:
         oldest = min(oldest, oldest_pin(x, a))
-        # Check the holds after the pins. A reader takes a hold before it ends its pin, so at least one of the two is
-        # seen.
+        # Check the holds (long-lived references to a state) after the pins (which last for one read). A reader takes a
+        # hold before it ends its pin, so in this order at least one of the two is seen.
         follow_holds(v, a)
         a = a.next
     return oldest
@@ -259,7 +267,7 @@ cdef void wake_sleepers(Export* x) noexcept nogil:
 
 
 cdef void notify_watchers(Export* x) noexcept nogil:
-    """Wake only the processes that watch a key that the journal's new records change."""
+    """Check the journal for keys changed since the last call, and wake only the processes that watch those keys."""
     cdef uint64_t newest = x.journal.newest.load(memory_order_relaxed)      # relaxed: only this thread stores `newest`
     cdef Attachment* a = attachments(x) if newest != x.examined else NULL
     while a != NULL:
@@ -311,7 +319,8 @@ cdef bint export_flush(void* self) noexcept nogil:
     notify_watchers(x)
     if x.member.stopped:
         announce_end(x)
-    # Python code may invalidate the member's lease without Raft, which leaves the exported copy valid
+    # The exported copy must not outlast the member's lease. Raft clears both together, but Python code may invalidate
+    # the member's lease directly, which leaves the copy valid.
     elif until_ns < lease_expiry_ns(&x.words.lease):
         lease_invalidate(&x.words.lease)
     elif x.guarded:
@@ -349,7 +358,8 @@ cdef void export_tick(void* self, int64_t monotonic_ns) noexcept nogil:
     attachments(x)
     while link[0] != NULL:
         if flock(link[0].fd, LOCK_EX | LOCK_NB) != 0:
-            # the process is alive. Update its holds here, because an idle store never calls `pinned_by_attachments`
+            # The process still holds its lock, so it is alive. Update which states the store keeps for it:
+            # `pinned_by_attachments` does that too, but an idle store never calls it.
             follow_holds(x.store.versions, link[0])
             link = &link[0].next
             continue
@@ -369,8 +379,9 @@ cdef void export_close(void* self) noexcept nogil:
     announce_end(x)
     if x.is_open:
         x.store.versions.pinned_elsewhere = everything_pinned
-        # Unpoison the store's memory for AddressSanitizer here. A child that is forked after the close does not call
-        # `export_let_go`, and may map another store at these addresses.
+        # Clear AddressSanitizer's marks on the store's memory now, because a forked child inherits the marks and may
+        # map another store at these addresses. `export_let_go` clears them in a child, but is not called in a child
+        # that is forked after this close.
         block_taken(x.store.space.base, <size_t>x.store.space.region.slabs_cut * SLAB_BYTES)
     while attachments(x) != NULL:
         detach(x, &x.attachments)
@@ -411,7 +422,8 @@ cdef int open_page(const Export* x, Attachment* a) noexcept nogil:
     if a.page == NULL:
         return errno
     slots_begin(&a.page.slots)
-    # relaxed: `gather_reads` corrects a stale value at the next tick
+    # Tell the process for which databases it must record reads, for eviction. The load is relaxed, because
+    # `gather_reads` corrects a stale value at the next tick.
     read_log_follow(&a.page.reads, x.store.reads.databases.load(memory_order_relaxed))
     a.page.layout = x.layout
     a.page.clock_ns = clock_now_ns()
@@ -447,7 +459,8 @@ cdef int export_admit(void* export, Admission* admission) noexcept nogil:
         attachment_free(a)
         return failure
     x.attached.fetch_add(1, memory_order_relaxed)       # relaxed: statistics
-    # seq_cst: pairs with the load in `attachments`. If that load misses this process, the process's pins come later.
+    # seq_cst: pairs with the load in `attachments`. If that load misses this push, the process can pin a state only
+    # after the load, and so sees every state that was published before it.
     while not x.arrivals.compare_exchange_weak(a.next, a, memory_order_seq_cst):
         pass
     return 0
@@ -499,7 +512,8 @@ cdef class Exporter(FrontEnd):
         if not space_ready(space, size):
             raise MemoryError("no memory to share the store")
         words = words_begin(space_take(space, size))
-        space.in_use -= space_allocated_bytes(size)        # not user data, so exempt from the store's limit
+        # `words` and the journal are not user data, so they do not count towards the store's memory limit
+        space.in_use -= space_allocated_bytes(size)
         space.resident -= space_allocated_bytes(size)
         machine.open(store_retain(machine.store), words + 1)
         self.view = machine.view
@@ -558,9 +572,9 @@ cdef class Exporter(FrontEnd):
         export_close(self.x)
 
     def admit(self) -> tuple:
-        """Return the two descriptors that one `Reader` needs. Any thread may call this.
+        """Return the two descriptors that one `Reader` needs: of the store's memory, and of a new `SlotPage`.
 
-        The caller sends the descriptors to the reader's process, and then closes them.
+        Any thread may call this. The caller sends the descriptors to the reader's process, and then closes them.
 
         Raises:
             Closed: the member is not running.

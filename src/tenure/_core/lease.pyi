@@ -19,10 +19,10 @@ class Lease:
         """Move the expiry to `until_ns` (nanoseconds, rounded down to 2^20 ns) and return True.
 
         Changes nothing and returns False when `generation` is no longer current, the lease is closed, or its expiry
-        is already at least as late. Sample `generation` before the operation that proves the quorum.
+        is already at least as late. Read `generation` before asking the quorum to confirm the leadership.
         """
     def invalidate(self) -> None:
-        """Withdraw the lease: the next generation begins without one, and extensions of older generations fail."""
+        """Withdraw the lease and advance `generation`, so that `extend` fails for any earlier generation."""
     def __call__(self) -> None: ...
     def close(self) -> None:
         """End the lease for good; every later call finds generation 0 and no expiry. May be repeated."""
