@@ -21,7 +21,8 @@ cdef enum:
 cdef StateMachine python_face() noexcept nogil
 
 cdef struct Pieces:
-    # A dump, made by the machine's thread, read by the snapshot thread. Each chunk is freed once it was read.
+    # A Python machine's serialized state, as a list of chunks. The machine's thread builds the list. The snapshot
+    # thread reads it, and frees each chunk that it has read.
     Vec[char*] data
     Vec[size_t] sizes
     size_t next
@@ -42,7 +43,8 @@ cdef int python_hand(Member* m) noexcept nogil
 cdef void python_install(Member* m, const Snapshot* snapshot) noexcept nogil
 # Rolls the machine back to this member's last snapshot, and replays the later entries.
 cdef void python_go_back(Member* m, int64_t now_ns) noexcept nogil
-# Abandons a machine that has a half-applied command and no snapshots. The machine's state is never read again.
+# Call when a command raised halfway, and the machine cannot roll back because it takes no snapshots. Suspends the
+# lease; the machine's state is never read again.
 cdef void python_give_up(Member* m, int64_t now_ns) noexcept nogil
 # Call when the machine's thread has applied everything up to `index`, which may complete a rollback.
 cdef void python_caught_up(Member* m, uint64_t index, int64_t now_ns) noexcept nogil

@@ -114,7 +114,8 @@ cdef void nothing(void* self) noexcept nogil:
     pass
 
 
-cdef char placeholder = 0            # `face.self` points here, because no native thread may touch the Python machine
+# A non-null dummy for `face.self` below. The real Python machine is not used, because no native thread may touch it.
+cdef char placeholder = 0
 
 
 cdef StateMachine python_face() noexcept nogil:
@@ -167,7 +168,7 @@ cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nog
 
 
 cdef bint fill(Member* m, ApplyBatch* batch, uint64_t last) noexcept nogil:
-    """Add the entries after `handed`, up to `last`, to `batch`. Returns False if out of memory.
+    """Add to `batch` the entries up to `last` that the machine has not been given. Returns False if out of memory.
 
     Stops early when the batch is full, or at a command that may yet be skipped.
     """
@@ -237,7 +238,8 @@ cdef void begin_generation(Member* m, uint64_t index, uint64_t term, bint back) 
     m.python.going_back = back
     m.python.restore_index = m.python.handed = index
     m.python.restore_term = term
-    m.snapshots.compact_to = 0      # no compaction until the next snapshot: the entries must be replayed
+    # cancel log compaction until the next snapshot: the entries after `index` must be replayed
+    m.snapshots.compact_to = 0
     if m.python.dumping:            # the restore voids the pending request for a snapshot
         m.python.dumping = m.snapshots.running = False
 

@@ -1,4 +1,4 @@
-"""Publishes which entries the log has received, for readers under a grant. Loop thread only.
+"""Tells threads that read under a grant which entries this member's log has received. Loop thread only.
 
 A *grant* is the leader's permission for a follower to read locally. See rule 15 in docs/internals/lease-safety.md.
 """

@@ -1,4 +1,4 @@
-"""What a submitter tells the forwarder about repeating its command. Declarations only.
+"""Flags and callbacks that tell the forwarder whether and how to resend a command to the leader. Declarations only.
 
 The rules are in docs/internals/design/0022-repetition.md.
 
@@ -15,13 +15,15 @@ cdef enum SubmitFlags:
     # A deduplicated request (_store/deduplication.pxd) that may block without limit. It is resent until its outcome is
     # known or its caller is gone.
     REPEATABLE = 2
-    # A deduplicated request that does not block. It is resent unless a later request of its connection has overtaken
-    # it.
+    # A deduplicated request that does not block. If its outcome is unknown, it is resent, unless a later request of its
+    # connection already has an answer. MAX_LOST in forwarder.pyx limits these resends.
     ONCE = 4
-    # Together with REPEATABLE or ONCE: a request to the native store that has no deduplication number yet. The forwarder
-    # numbers the request when sending it to another process. A request evaluated here needs no number.
+    # Together with REPEATABLE or ONCE: a request to the native store that has no deduplication number yet. The
+    # forwarder numbers the request when sending it to another process. A request that this member runs as leader needs
+    # no number.
     NUMBERED = 8
-    FROM_PEER = 16              # a peer forwarded the command, so it may go only into this member's own log
+    # a peer forwarded the command, so it is not forwarded again: it may go only into this member's own log
+    FROM_PEER = 16
 
 cdef enum DeliverArgument:
     # The values of `Submission.argument` for SUBMIT_DELIVER, by which Python code passes a command to the forwarder.
@@ -33,9 +35,9 @@ cdef enum DeliverArgument:
 ctypedef Blob* (*Shorten)(Blob* command, uint64_t waited_ms) noexcept nogil
 
 cdef struct Envelope:
-    # How a front end's command is repeated, since the forwarder cannot parse the command. Each function may be null.
-    # `repetition` is for a request that its client has numbered. It returns a new reference to the command, with that
-    # request marked as a repetition, or null if out of memory.
+    # Callbacks with which the forwarder resends a front end's command, which it cannot parse itself. Each may be null.
+    # `repetition` is for a command whose client chose the deduplication number. It returns a new reference to the
+    # command, marked as a resend, or null if out of memory.
     Blob* (*repetition)(Blob* command) noexcept nogil
     # Whether `answer` only rejects this send of the command, and so does not show whether an earlier send was executed.
     bint (*is_refusal)(Blob* answer) noexcept nogil

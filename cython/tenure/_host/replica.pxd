@@ -11,7 +11,9 @@ from tenure._host.peer_requests cimport PeerRequests
 
 cdef struct Replica:
     Member* member
-    Evaluator* evaluator        # null: the state machine has no evaluation step, and decides in `apply`
+    # Runs requests on the leader, which then logs only their effects. Null if the state machine has no such step, and
+    # runs its commands in `apply`.
+    Evaluator* evaluator
     Forwarder* forwarder
     PeerRequests* peer_requests
     bint awake                  # the group may have work, so the loop's next pass visits it

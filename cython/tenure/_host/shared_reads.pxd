@@ -10,11 +10,11 @@ from libc.stdint cimport int64_t, uint32_t
 from tenure._host.member_state cimport Member
 
 cdef enum:
-    DATA_READS = 20             # the kind of data frame that carries the records of reads
+    DATA_READS = 20             # the kind of data frame that tells a peer which keys were read
     MAX_SHARED_READS = 512
 
 cdef void share_reads(Member* m) noexcept nogil
-# When `share_reads` is wanted next, on the monotonic clock; INT64_MAX: no reads are recorded.
+# Returns when `share_reads` should be called next, on the monotonic clock; INT64_MAX if no reads are being recorded.
 cdef int64_t shared_reads_due_ns(const Member* m) noexcept nogil
 # The group that a frame is for, or 0xFFFFFFFF if the frame is malformed.
 cdef uint32_t shared_reads_group(const char* bytes, uint32_t size) noexcept nogil

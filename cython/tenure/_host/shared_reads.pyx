@@ -9,7 +9,9 @@ from tenure._raft.types cimport OK
 
 cdef enum:
     SAMPLED_READS = 256         # the most records that one call of `share_reads` sends to each follower
-    LONGEST_REST_NS = 50000000  # the loop's longest sleep while reads are recorded: readers do not wake the loop
+    # The longest that the host's loop sleeps while the store records reads. Readers do not wake the loop, so it must
+    # poll for their records.
+    LONGEST_REST_NS = 50000000
 
 
 cdef inline bint has_store(const Member* m) noexcept nogil:
@@ -29,7 +31,7 @@ cdef void send_records(Member* m, uint64_t peer, const uint64_t* records, size_t
 
 
 cdef void share_reads(Member* m) noexcept nogil:
-    """Send the new records of reads to the other members.
+    """Send the other members the new records of which keys were read here, to guide eviction.
 
     The leader gets all records. Other members need records only if they lead later, so under heavy load they get a sample.
     """

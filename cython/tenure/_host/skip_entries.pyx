@@ -13,7 +13,7 @@ from tenure._host.member_state cimport SkipEntry, Member
 from tenure._raft.types cimport ENTRY_HOST, Entry
 
 cdef enum:
-    HOST_SKIP = 1               # the only kind of ENTRY_HOST entry
+    HOST_SKIP = 1               # the value of `HostEntry.what` in a skip entry; ENTRY_HOST entries have no other kind
 
 cdef struct HostEntry:
     uint32_t what

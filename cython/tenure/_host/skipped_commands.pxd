@@ -7,6 +7,6 @@ from tenure._host.member_state cimport Member
 # Call when the machine has raised an exception for the command at `index`. Index 0 means that a batch failed, and the
 # faulty command is not known; the machine then applies that batch's commands one by one.
 cdef void skipping_raised(Member* m, uint64_t index, int64_t now_ns) noexcept nogil
-# Advances a pending decision. Call in every iteration of the loop, before `python_hand`. Sets `more` if the Raft core has
-# new output. Returns OK, or the code that the member must fail with.
+# Takes the next step in deciding whether to skip a command that raised. Call in every iteration of the loop, before
+# `python_hand`. Sets `more` if the Raft core has new output. Returns OK, or the code that the member must fail with.
 cdef int skipping_step(Member* m, int64_t now_ns, int64_t monotonic_ns, bint* more) noexcept nogil

@@ -43,7 +43,8 @@ cdef enum:
 
 cdef int diverged(Member* m, uint64_t index) noexcept nogil:
     gauge_set(&m.gauges.diverged_index, index)
-    gauge_set(&m.gauges.diverged_hash, 0)       # no states were compared, so there are no hashes
+    # this divergence was not found by comparing state hashes, so there are no hashes to report
+    gauge_set(&m.gauges.diverged_hash, 0)
     gauge_set(&m.gauges.leader_hash, 0)
     return OUTCOME_DIVERGED
 
@@ -58,8 +59,8 @@ cdef int heed(Member* m, int64_t now_ns) noexcept nogil:
         if mark.heeded or mark.entry > m.raft.log.committed:
             continue
         mark.heeded = True
-        # No rollback is needed if the machine has not got the command, waits for this decision, or was restored from a
-        # snapshot that covers the command.
+        # No rollback is needed in three cases: the machine was not given the command yet; the command raised here, and
+        # the machine waits for this skip entry; or the machine was restored from a snapshot that covers the command.
         if mark.index > m.python.handed or mark.index == m.python.raised or mark.index <= m.python.restore_index:
             continue
         if not m.python.dumps or mark.index <= m.snapshots.latest.index:
@@ -71,7 +72,10 @@ cdef int heed(Member* m, int64_t now_ns) noexcept nogil:
 
 
 cdef bint ask(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
-    """Ask how far into the log a skip entry could be; the answer arrives in `asked_index`. True if a request was made."""
+    """Request a ReadIndex, as an upper bound on the index of a skip entry for the command that raised.
+
+    The answer arrives in `m.python.asked_index`. Returns True if a request was made.
+    """
     if m.python.asked_ns != 0 and monotonic_ns - m.python.asked_ns < ASK_AGAIN_NS:
         return False
     m.python.asked_ns = monotonic_ns
@@ -81,7 +85,7 @@ cdef bint ask(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
 
 
 cdef bint propose(Member* m, int64_t now_ns) noexcept nogil:
-    """As leader, propose the skip entry, once per term. True if there is something to send."""
+    """As leader, propose to skip the command that raised, once per term. Returns True if this call proposed it."""
     cdef Blob* payload
     cdef int code
     if m.python.proposed_term == m.raft.term:

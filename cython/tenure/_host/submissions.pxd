@@ -32,18 +32,19 @@ cdef enum SubmissionKind:
     SUBMIT_FAIL = 7
     SUBMIT_ADD_DEPENDENT = 11   # registers `lease`, which Raft then invalidates together with this member's lease
     SUBMIT_DROP_DEPENDENT = 12
-    # answered with the latest report on this member's membership (`peer_info_report`)
+    # answered with the latest diagnosis of this host's membership, such as why it waits (`peer_info_report`)
     SUBMIT_MEMBERSHIP_STATUS = 15
     # assigns a member id to a peer. payload: an Assignment (`peers/peer_info.pxd`); argument: the peer to send it to
     SUBMIT_ASSIGN = 16
-    # payload: an address; argument: the expected member id. Asks the host at that address for its identity
+    # asks the host at an address for its identity. payload: the address; argument: the expected member id
     SUBMIT_MEET = 17
     # like SUBMIT_PROPOSE, but forwarded to the leader; answered once the command is applied here
     SUBMIT_DELIVER = 13
     SUBMIT_PEERS = 21           # answered with the state of each peer's connection (`links_peers`)
     SUBMIT_CREDENTIALS = 20     # replaces the TLS contexts with `members_tls` and `clients_tls`
     SUBMIT_RELEASE_GRANT = 22   # gives up this follower's permission to read locally, until the next quorum read
-    # argument: the index of the command for which a Python machine raised an exception; 0: some command of a batch
+    # a Python state machine raised an exception. argument: the index of the command that raised, or 0 if it may have
+    # been any command of a batch
     SUBMIT_RAISED = 31
     SUBMIT_DUMPED = 32          # `dump`: a Python machine's state at index `argument`; null if the snapshot failed
     SUBMIT_HASHED = 33          # `hash`: the hash of a Python machine's state at index `argument`
@@ -53,15 +54,17 @@ cdef struct Submission:
     uint32_t group
     uint64_t argument
     Blob* payload
-    # For a report from a Python state machine. The loop ignores a report whose `generation` is not the current one.
+    # The fields from here to `hash` are set by a Python state machine's thread. The loop ignores that thread's results
+    # if `generation` is not the current one, which means that the restore of a snapshot has begun since.
     uint32_t generation
     Applied* results
     size_t results_count
     Pieces* dump
     uint64_t hash
-    LeaseWord* lease            # an owned reference
+    LeaseWord* lease            # for SUBMIT_ADD_DEPENDENT and SUBMIT_DROP_DEPENDENT; an owned reference
     Waiter* waiter
-    TlsContext* members_tls     # an owned reference, like `clients_tls`; null: none
+    # for SUBMIT_CREDENTIALS, like `clients_tls`: an owned reference, or null to keep the current context
+    TlsContext* members_tls
     TlsContext* clients_tls
 
 

@@ -44,7 +44,7 @@ from tenure._raft.raft cimport raft_campaign, raft_step_down, raft_transfer
 from tenure._raft.types cimport ERR_CHANGE_PENDING, ERR_MEMORY, LEADER, OK
 
 cdef enum:
-    MAX_SUBMISSIONS = 1024      # the most submissions that one pass handles
+    MAX_SUBMISSIONS = 1024      # the most submissions that one iteration of the host's loop handles
 
 
 cdef bint host_submit(Host* host, Submission* submission) noexcept nogil:
@@ -184,7 +184,10 @@ cdef bint still_wanted(Submission* s) noexcept nogil:
 
 
 cdef size_t take_proposals(Replica* r, Submission** taken, size_t count, int64_t now_ns) noexcept nogil:
-    """Propose, as one append, the run of this group's proposals at the start of `taken`. Returns the run's length."""
+    """Propose this group's consecutive proposals at the start of `taken`, as one append.
+
+    Returns how many submissions were consumed, including those whose callers had given up.
+    """
     cdef Blob* payloads[MAX_SUBMISSIONS]
     cdef Caller callers[MAX_SUBMISSIONS]
     cdef size_t run = 0, wanted = 0

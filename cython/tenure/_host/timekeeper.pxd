@@ -8,10 +8,10 @@ from libc.stdint cimport int64_t
 from tenure._host.member cimport Member
 from tenure._storage.directory cimport Directory
 
-# Call before the host starts. Loads the time that the directory has stored.
+# Call before the host starts. Restores the group's time from the data directory, if an earlier process saved it.
 cdef void timekeeper_open(Member* m, const Directory* directory) noexcept nogil
-# Call after each message, to advance the state machine's clock. A read that the leader has confirmed then sees no earlier
-# time than the leader had.
+# Call after each Raft message, to advance the state machine's clock to the group's time. A read that the leader has
+# confirmed then sees a time no earlier than the leader's time at the confirmation.
 cdef void timekeeper_catch_up(Member* m) noexcept nogil
 # Call at every tick of the host.
 cdef void timekeeper_tick(Member* m, int64_t now_ns) noexcept nogil

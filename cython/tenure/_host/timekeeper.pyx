@@ -19,7 +19,9 @@ from tenure._raft.group_time cimport raft_knows_time, raft_restore_time, raft_te
 from tenure._storage.time_note cimport time_note_read
 
 cdef enum:
-    NOTED_WITHIN_NS = 5000000       # the offset on disk is not rewritten while it is this close to the current one
+    # The offset of the group's time from the local clock is saved on disk. It is not rewritten while the saved offset
+    # is this close to the current one.
+    NOTED_WITHIN_NS = 5000000
     NOTE_EVERY_NS = 1000000000      # the minimum interval between two writes of the offset
 
 
@@ -59,8 +61,8 @@ cdef inline void set_machine_clock(Member* m) noexcept nogil:
 
 
 cdef void timekeeper_catch_up(Member* m) noexcept nogil:
-    # Only an increase of the clock offset is passed on at once. A decrease waits for the next tick, since each update
-    # invalidates a cache line in the reading threads.
+    # `ahead_ns` is the group's time minus the local clock. The state machine gets an increase at once. A decrease waits
+    # for the next tick, since each update invalidates a cache line in the reading threads.
     if m.raft.time.known and m.raft.time.ahead_ns > m.time.told_ahead_ns:
         set_machine_clock(m)
 

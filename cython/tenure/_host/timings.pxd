@@ -11,9 +11,10 @@ from tenure._raft.state cimport Raft
 
 cdef enum:
     HISTOGRAM_BOUNDS = 19       # the number of bucket bounds: 10, 20, 50, 100 ... microseconds, up to 10 seconds
-    LAPSE_SLOTS = 17            # the size of the ring of lapses; the slot that is overwritten next is never reported
+    # the size of the ring `History.lapses`; `history_report` omits the slot that is overwritten next
+    LAPSE_SLOTS = 17
 
-# The fields of Histogram and Lapse are gauges: access them only through the functions of `gauges.pxd`.
+# Other threads read the fields of Histogram and Lapse, so access them only through the functions of `gauges.pxd`.
 cdef struct Histogram:
     uint64_t counts[HISTOGRAM_BOUNDS + 1]
     uint64_t sum_ns
@@ -31,7 +32,7 @@ cdef struct History:
     Histogram write             # on a leader, from the proposal of an entry until it is applied
     Histogram log_write         # from handing entries to the log writer until it reports them durable
     Lapse lapses[LAPSE_SLOTS]   # a ring; lapse number n is at n % LAPSE_SLOTS
-    uint64_t lapse_count        # the number of lapses so far; a gauge
+    uint64_t lapse_count        # the number of lapses so far; access it through `gauges.pxd`
     # Private to the loop thread:
     Lapse* open_lapse           # the lapse in progress; null = none
     int64_t watched_ns
@@ -41,6 +42,6 @@ cdef struct History:
 cdef void histogram_add(Histogram* histogram, int64_t duration_ns, uint64_t count) noexcept nogil
 # Records whether the lease was renewed or has lapsed since the last call.
 cdef void history_watch_lease(History* h, MemberGauges* gauges, const Raft* r, bint stalled, int64_t now_ns) noexcept nogil
-# Adds `count` quorum reads to the lapse in progress, if there is one.
+# Counts `count` quorum reads towards the current period without a lease (`open_lapse`), if there is one.
 cdef void history_count_reads(History* h, uint64_t count) noexcept nogil
 cdef dict history_report(const History* h)

@@ -71,7 +71,10 @@ cdef void begin_lapse(History* h, Cause cause, uint64_t term, int64_t began_ns) 
 
 
 cdef bint succeeds_another(const History* h, const Raft* r) noexcept nogil:
-    """Whether this member is taking over from the leader that it heard last, and has recorded no lapse for that yet."""
+    """Whether this member is taking over from the leader that it heard last, and has yet to record the lapse.
+
+    The lapse is the gap between that leader's lease and this member's.
+    """
     cdef uint64_t count = gauge_get(&h.lapse_count)
     if not (r.role == LEADER or (r.role == CANDIDATE and r.release_term != 0)) or r.config.promise_ns == 0:
         return False
@@ -114,7 +117,7 @@ cdef dict histogram_report(const Histogram* histogram):
 
 
 cdef dict history_report(const History* h):
-    """The histograms by name, and the lapses with the oldest first."""
+    """Return the latency histograms by name, and the recent periods without a lease, oldest first."""
     cdef uint64_t number, count = gauge_get(&h.lapse_count)
     cdef Lapse copy
     cdef dict lapse

@@ -13,7 +13,7 @@ from tenure._core.wakeup cimport LoopWakeup
 
 cdef extern from "tenure/_host/waiter.hpp" namespace "tenure" nogil:
     cdef cppclass Inbox:
-        # The completions of one asyncio loop: answered waiters in order, and the descriptor that signals them.
+        # Holds the outcomes for one asyncio loop: its answered waiters in order, and the descriptor that signals them.
         Queue queue
         LoopWakeup wakeup
         atomic[int32_t] references
@@ -21,16 +21,16 @@ cdef extern from "tenure/_host/waiter.hpp" namespace "tenure" nogil:
     cdef cppclass Waiter:
         atomic[uint32_t] done       # futex word; 1 after the fields below are final
         atomic[int32_t] references  # one for the caller, and one for the answering side
-        atomic[uint32_t] claim      # Claim
+        atomic[uint32_t] claim      # a value of `Claim`: whether the operation has begun, or was given up
         int32_t code                # an Outcome (member_state.pxd)
         uint64_t index
         uint64_t term
         uint64_t leader             # the leader's id, as a hint with ERR_NOT_LEADER; 0 = unknown
         Blob* value                 # owned; null = none
-        Inbox* inbox                # null: the caller waits on `done`
+        Inbox* inbox                # where the answered waiter is queued; null: the caller waits on `done`
         void* tag                   # opaque; for the caller's use
 
-    Waiter* waiter_new() noexcept   # starts with two references
+    Waiter* waiter_new() noexcept   # starts with two references: the caller's and the answering side's
     void waiter_free(Waiter* waiter) noexcept       # for a waiter that was never shared; accepts null
     Inbox* inbox_new() noexcept     # starts with one reference
     Inbox* inbox_retain(Inbox* inbox) noexcept
@@ -38,24 +38,25 @@ cdef extern from "tenure/_host/waiter.hpp" namespace "tenure" nogil:
 
 cdef enum Claim:
     CLAIM_OPEN = 0              # nothing has begun: the caller may still cancel the operation
-    CLAIM_TAKEN = 1             # the operation has begun, so its outcome may become unknown
+    CLAIM_TAKEN = 1             # the operation has begun: it may take effect even if the caller gives up now
     CLAIM_GIVEN_UP = 2          # the caller does not wait any more
     CLAIM_IN_DOUBT = 3          # an earlier send of the operation may have been executed; only an answer resolves that
 
 cdef struct Caller
 
 cdef struct Completion:
-    # A callback for a compiled caller on the loop thread. `done` is called exactly once, on that thread, and takes
-    # ownership of `value`. The caller owns the struct, and keeps it alive until then. `done` must not call into the member:
-    # it records the outcome, and the caller acts on it later in the pass.
+    # A callback for native code that starts an operation on the loop thread. `done` is called exactly once, on that
+    # thread, and takes ownership of `value`. The caller owns the struct, and keeps it alive until then. `done` must not
+    # call into the member: it records the outcome, and the caller acts on it later in the same iteration of the loop.
     void (*done)(
         Completion* self, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil
     uint32_t claim              # a Claim; not atomic, because only the loop thread uses it
-    # if not null: the original caller for which this completion acts; that caller's claim is used instead of `claim`
+    # If not null, this completion acts on behalf of that caller, as in the forwarder. That caller's claim is then used
+    # instead of `claim` above.
     const Caller* behind
 
 cdef struct Caller:
-    # The receiver of an outcome: a waiter, a completion, or neither.
+    # The receiver of an outcome: a waiter or a completion. If both are null, the outcome is discarded.
     Waiter* waiter
     Completion* completion
 

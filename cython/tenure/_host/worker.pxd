@@ -14,7 +14,7 @@ cdef extern from "tenure/_host/worker.hpp" namespace "tenure" nogil:
         Wakeup wakeup
         LoopWakeup* loop
         pthread_t thread
-        size_t in_flight        # jobs that the loop has yet to take back; only the loop uses it
+        size_t in_flight        # jobs that the loop has pushed and still expects back in `done`; loop thread only
         atomic[uint32_t] stopping
 
 ctypedef void* (*WorkerBody)(void* worker) noexcept nogil

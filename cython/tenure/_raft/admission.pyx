@@ -55,10 +55,13 @@ from tenure._raft.types cimport (
 )
 
 
-# ---- founding
+# ---- founding: a new group's first election
 
 cdef Refusal objection(const Raft* r, const Message* m) noexcept nogil:
-    """Why this member refuses to found a group with the candidate's list of founders, in any term; or REFUSED_NOT."""
+    """Return why this member refuses to found a group with the founders that the vote request `m` names.
+
+    The reason does not depend on the request's term. REFUSED_NOT means that there is no objection.
+    """
     if log_last_index(&r.log) != 0:
         return REFUSED_HAS_ENTRIES
     if r.founders == FOUNDERS_LOST_DISK:
@@ -74,7 +77,9 @@ cdef void on_founding_request(Raft* r, const Message* m) noexcept nogil:
     cdef Progress* p = progress_of(r, m.from_)
     cdef bint granted = False
     cdef Message* reply
-    if p != NULL:   # a member that tries to found an existing group has lost its disk
+    # Record the problem with the candidate. If this log has entries, the group exists already, so a candidate that
+    # tries to found it has lost its disk.
+    if p != NULL:
         p.refusal = REFUSED_LOST_DISK if why == REFUSED_HAS_ENTRIES else why
     if why == REFUSED_NOT:
         if vote_is_forbidden(r, m):
@@ -100,10 +105,13 @@ cdef void on_founding_request(Raft* r, const Message* m) noexcept nogil:
         reply.nonce = m.nonce
 
 
-# ---- lost disks and other groups
+# ---- members that lost their disk, and messages from another group
 
 cdef bint expects_a_voter(const Raft* r, const Message* m) noexcept nogil:
-    """Whether `m` is from a group with entries, in which this member is a voter, or was one when it lost its disk."""
+    """Whether `m` comes from a group that has log entries and treats this member as a voter.
+
+    Once this member has recorded the loss of its disk, every append, heartbeat or snapshot message counts.
+    """
     if m.type == MSG_VOTE or m.type == MSG_PRE_VOTE:
         return m.index != 0
     if m.type == MSG_APP or m.type == MSG_HEARTBEAT or m.type == MSG_SNAP:
@@ -114,7 +122,7 @@ cdef bint expects_a_voter(const Raft* r, const Message* m) noexcept nogil:
 cdef void note_lost_disk(Raft* r) noexcept nogil:
     """Record that this member lost its disk while the group had entries.
 
-    The record keeps members that lose their disks one after another from founding the group again.
+    Without the record, members that lose their disks one after another could found the group a second time.
     """
     r.founders = FOUNDERS_LOST_DISK
     if r.role != FOLLOWER:
@@ -176,7 +184,7 @@ cdef int admission_check(Raft* r, const Message* m, bint* done) noexcept nogil:
     return r.failed
 
 
-# ---- lost acknowledgements
+# ---- entries that this member acknowledged and then lost
 
 cdef void note_word(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
     if term == 0 or not ends_before(r, term, index) or not guard_on(r.config.guards_off, GUARD_WORD):

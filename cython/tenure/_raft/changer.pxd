@@ -10,8 +10,8 @@ from tenure._raft.types cimport MAX_CHANGES, ConfChange, Configuration, MemberCh
 
 cdef struct Changed:
     Configuration configuration
-    # The members that the change removed, each listed once. If the change also added a member again, the leader still
-    # forgets how much of the log that member has.
+    # The members that the change removed, each listed once. A member that the same change added back stays listed, so
+    # the leader forgets how much of the log that member has.
     uint64_t dropped[MAX_CHANGES]
     int32_t dropped_count
 

@@ -15,7 +15,8 @@ cdef void re_elect_self(Raft* r) noexcept nogil
 cdef void step_down(Raft* r) noexcept nogil
 cdef void on_vote_request(Raft* r, const Message* m) noexcept nogil
 cdef bint vote_is_forbidden(Raft* r, const Message* m) noexcept nogil
-cdef void learn_commit(Raft* r, const Message* m) noexcept nogil       # learns the commit index from a refused vote
+# advances the commit index to the one that a voter sent with its rejection `m`, if this log has that entry
+cdef void learn_commit(Raft* r, const Message* m) noexcept nogil
 cdef void on_timeout_now(Raft* r, uint64_t release_term) noexcept nogil
 cdef void on_vote_reply(Raft* r, const Message* m) noexcept nogil
 cdef bint quorum_is_active(Raft* r) noexcept nogil

@@ -64,7 +64,8 @@ from tenure._raft.types cimport (
 )
 
 cdef enum:
-    # after a founder grants a vote or pre-vote, `raft_missing_founders` omits it for this many rounds of pre-votes
+    # In a group's first election, an initial voter that grants a vote or pre-vote counts as agreeing for this many
+    # rounds of pre-votes. After that, `raft_missing_founders` reports the voter as missing again.
     CONSENT_ROUNDS = 3
 
 
@@ -140,7 +141,7 @@ cdef void become_candidate(Raft* r) noexcept nogil:
 cdef bint found_group(Raft* r) noexcept nogil:
     """If the log is empty, append the founding entry, which lists the founders. Returns whether the log was empty.
 
-    Also sets the group's nonce (its random id) if there is none. A recovered group lacks one, although it has entries.
+    Also sets the group's nonce (its random id) if there is none, even if the log has entries.
     """
     cdef Blob* founding
     if r.group_nonce == 0:
@@ -169,7 +170,8 @@ cdef void become_leader(Raft* r) noexcept nogil:
     lease_open(r)
     if r.config.found_by_all and found_group(r):
         return
-    # The inherited log may contain a membership change, so none may be proposed until all of it is applied here.
+    # The log from earlier terms may contain a membership change. So no new change may be proposed until that whole log
+    # is applied here.
     r.pending_change_index = log_last_index(&r.log)
     if append_entries(r, &empty, 1, ENTRY_NORMAL) == OK:
         r.own_term_index = log_last_index(&r.log)
@@ -196,7 +198,8 @@ cdef void request_votes(Raft* r, uint64_t id, bint pre) noexcept nogil:
     cdef bint founding = is_founding(r)
     cdef Message* m
     if id == r.config.id:
-        # this member's vote for itself counts only once it is durable
+        # The member sends its own vote to itself as a reply. Vote replies wait for the disk, so the vote counts only
+        # once it is durable.
         m = outbox(r, MSG_PRE_VOTE_RESP if pre else MSG_VOTE_RESP, id)
         if m != NULL:
             m.term = r.term + pre
@@ -210,7 +213,7 @@ cdef void request_votes(Raft* r, uint64_t id, bint pre) noexcept nogil:
         m.log_term = log_last_term(&r.log)
         m.release_term = r.release_term
         if founding:
-            m.nonce = r.config.nonce    # the future group's nonce, echoed by each voter that agrees
+            m.nonce = r.config.nonce    # the random id that the new group will have; a voter echoes it with its vote
             m.founders = founders_digest(&r.configuration)
 
 
@@ -250,8 +253,8 @@ cdef void hup(Raft* r, uint64_t release_term) noexcept nogil:
 cdef void step_down(Raft* r) noexcept nogil:
     """Withdraw the lease for this term, ask the best active voter to take over, and become a follower.
 
-    The request releases the promises made to this leader. The best voter is one whose state machine does not hang, with the
-    longest log.
+    That request (TimeoutNow) frees the voters from the promises that they made to this leader. A voter whose state
+    machine does not hang is preferred, and after that the voter with the longest log.
 
     While grants (leases of followers) are outstanding, this function only withdraws the lease and recalls the grants. It is
     called again until they have ended.
@@ -281,8 +284,8 @@ cdef void step_down(Raft* r) noexcept nogil:
 cdef void re_elect_self(Raft* r) noexcept nogil:
     """Campaign for the next term, because the target of a transfer did not take over in time (H03).
 
-    This term's lease is withdrawn for good, so the campaign may release this term's promises. A TimeoutNow that is still in
-    flight will be of a lower term, and is ignored.
+    This term's lease is withdrawn for good, so the campaign may free the voters from the promises that backed the
+    lease. A TimeoutNow that is still in flight will be of a lower term, and is ignored.
     """
     cdef uint64_t term = r.term
     if not promotable(r) or has_unapplied_change(r):
@@ -323,9 +326,10 @@ cdef void on_timeout_now(Raft* r, uint64_t release_term) noexcept nogil:
 
 
 cdef bint vote_is_forbidden(Raft* r, const Message* m) noexcept nogil:
-    """Whether a promise forbids this vote. If so, a pre-candidate gets a refusal that says when to ask again.
+    """Whether this member's promise to a leader forbids the vote that `m` requests.
 
-    Call this before the request can change the term or the election timer.
+    If so, a pre-candidate gets a refusal that says when to ask again. Call this before the request can change the term
+    or the election timer.
     """
     cdef int64_t remaining = promise_remaining(r, m.from_, m.term, m.release_term)
     cdef Message* refusal
@@ -350,7 +354,8 @@ cdef void on_vote_request(Raft* r, const Message* m) noexcept nogil:
     cdef Message* reply = outbox(r, MSG_PRE_VOTE_RESP if pre else MSG_VOTE_RESP, m.from_)
     if reply == NULL:
         return
-    # A member that lost acknowledged entries may not vote: it may have acknowledged more than its peers remember.
+    # A member that lost acknowledged entries may not vote until it has caught up. It cannot tell whether a candidate
+    # has all those entries: it may have acknowledged more than its peers remember.
     may_vote = may_vote and not raft_is_behind(r)
     if may_vote and log_up_to_date(&r.log, m.index, m.log_term):
         reply.term = m.term  # a granted pre-vote carries the candidate's future term, not this member's term

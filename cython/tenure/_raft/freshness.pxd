@@ -1,4 +1,4 @@
-"""How far behind the group a member's state can be, by its own clock. See `freshness.pyx`.
+"""Tracks how stale a member's applied state can be, measured on that member's own clock. See `freshness.pyx`.
 
 The *host* is the code that drives the Raft core and does its I/O.
 """
@@ -13,6 +13,6 @@ from tenure._raft.types cimport Message
 cdef void freshness_note(Raft* r, int64_t clock_ns, uint64_t index) noexcept nogil
 cdef void freshness_on_applied(Raft* r) noexcept nogil
 cdef void freshness_on_leader_message(Raft* r, const Message* m) noexcept nogil
-# The leader's side.
+# Only a leader calls the functions below.
 cdef void freshness_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
 cdef void freshness_confirm(Raft* r) noexcept nogil

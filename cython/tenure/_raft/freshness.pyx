@@ -35,7 +35,11 @@ cdef void add_reading(WaitingReadings* waiting, int64_t clock_ns, uint64_t needs
 
 
 cdef int64_t take_reading(WaitingReadings* waiting, uint64_t reached) noexcept nogil:
-    """Remove the readings whose `needs` is at most `reached`. Returns the latest of those readings, or 0."""
+    """Remove the waiting clock readings whose `needs` is at most `reached`. Returns the latest of them, or 0.
+
+    `reached` is the applied index or, for followers' readings on a leader, the latest time at which it is proven to
+    have led.
+    """
     cdef int64_t clock_ns = 0
     while waiting.oldest.clock_ns != 0 and waiting.oldest.needs <= reached:
         clock_ns = waiting.oldest.clock_ns
@@ -58,8 +62,8 @@ cdef void freshness_on_applied(Raft* r) noexcept nogil:
 
 
 cdef void freshness_on_leader_message(Raft* r, const Message* m) noexcept nogil:
-    # Accept only this process's own clock readings. A reading of an earlier process may be from before a reboot, which
-    # resets the clock.
+    # `m.fresh_ns` is a reading of this member's clock that the leader echoes. Accept it only if this process took it. A
+    # reading of an earlier process may be from before a reboot, which resets the clock.
     if m.instance == r.config.nonce and 0 < m.fresh_ns <= r.now_ns:
         freshness_note(r, m.fresh_ns, m.fresh_index)
 
@@ -89,7 +93,8 @@ cdef int64_t last_known_to_lead(Raft* r) noexcept nogil:
         stamp_answered_by(r, r.configuration.voters, r.configuration.voters_count),
         stamp_answered_by(r, r.configuration.outgoing, r.configuration.outgoing_count),
     )
-    # Subtract 1: equal clock readings do not show which came first, so a stamp proves leadership only for earlier readings.
+    # A majority has answered messages sent at `stamp_ns` or later. That proves leadership only up to `stamp_ns - 1`,
+    # because equal clock readings do not show which event came first.
     return min(r.now_ns, stamp_ns - 1)
 
 

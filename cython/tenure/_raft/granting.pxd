@@ -13,9 +13,10 @@ from tenure._raft.types cimport Message
 
 # Returns the highest index that the grants allow to be committed, given that a quorum has stored the log up to `stored`.
 cdef uint64_t grants_allow(Raft* r, uint64_t stored) noexcept nogil
-# After `grants_on_report` or `grants_review`, the caller must retry what waits for grants: commits, and the release of
-# promises.
+# `grants_on_report` handles a follower's message that requests or gives up a grant. After that call or `grants_review`,
+# the caller must retry whatever the grants had blocked: commits, and the release of promises.
 cdef void grants_on_report(Raft* r, const Message* m) noexcept nogil
 cdef void grants_review(Raft* r) noexcept nogil         # ends expired grants, and recalls those that must end early
-# Whether a commit or a recall waits for a grant. The grant may expire without any message, so the host must keep ticking.
+# Whether the leader is waiting on a grant: the grant holds up a commit, or all grants must end early. A grant
+# may expire without any message, so the host must keep ticking meanwhile.
 cdef bint grants_are_awaited(const Raft* r) noexcept nogil

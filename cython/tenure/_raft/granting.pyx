@@ -39,12 +39,13 @@ from tenure._raft.types cimport ERR_MEMORY, MSG_GRANT, NO_MEMBER, Message
 
 cdef enum:
     BEATS = 3                   # the length of a grant, in heartbeats
-    LATE_PART = 10              # on average, a holder may delay commits by a heartbeat divided by this number
-    # The number of samples in the moving average of a holder's delay of commits, while the average rises. Each sample is
-    # capped at four times the allowed delay.
+    # a follower's grants are paused if it delays commits by more than 1 / LATE_PART of a heartbeat interval on average
+    LATE_PART = 10
+    # The leader keeps a moving average of how long each holder delays commits. A sample above the average has the
+    # weight 1 / LATE_SAMPLES. Each sample is capped at four times the allowed delay.
     LATE_SAMPLES = 16
-    # The number of samples while the average delay falls. The average must fall slowly, because many quick commits fit
-    # between two stalls that take up most of the time.
+    # A sample below the average delay has the weight 1 / TIMELY_SAMPLES. The average must fall slowly: a holder may
+    # stall commits most of the time, and still allow many quick commits between two stalls.
     TIMELY_SAMPLES = 256
     FIRST_PAUSE_BEATS = 10      # heartbeats for which a member gets no grant after it first delays commits
     LONGEST_PAUSE_BEATS = 640
@@ -69,7 +70,8 @@ cdef inline bint is_changing(const Raft* r) noexcept nogil:
 cdef inline bint all_must_end(const Raft* r) noexcept nogil:
     """Whether all grants must end (rule 16), as this leader gives up its lease, hands over, or changes membership.
 
-    The promises behind the grants will then be released, or the voters will change.
+    Grants rely on the voters' promises to elect no other leader. In these cases the promises will be released, or the
+    voters will change.
     """
     return r.lease_cleared or r.transferee != NO_MEMBER or is_changing(r)
 
@@ -115,7 +117,10 @@ cdef void end(Given* g) noexcept nogil:
 
 
 cdef void pause(Raft* r, Given* g) noexcept nogil:
-    """Give a holder that has delayed commits no grants for a while (rule 17). Repeated pauses double, up to a limit."""
+    """Stop giving grants, for a while, to a follower that has delayed commits (lease rule 17).
+
+    A repeated pause lasts twice as long as the previous one, up to a limit.
+    """
     cdef int64_t longest_ns = LONGEST_PAUSE_BEATS * beat_ns(r)
     if r.now_ns < g.paused_until_ns or not guard_on(r.config.guards_off, GUARD_GRANT_PAUSE):
         return
@@ -135,10 +140,13 @@ cdef void review(Raft* r, Given* g) noexcept nogil:
         if g.awaited_index != 0:
             pause(r, g)
         end(g)
-    elif progress_of(r, g.id) == NULL:      # the holder was removed: possible only with GUARD_GRANT_CHANGE off (H44)
+    # The holder has left the group while its grant was valid (hazard H44). That is possible only in the simulator, with
+    # GUARD_GRANT_CHANGE off.
+    elif progress_of(r, g.id) == NULL:
         end(g)
     elif not g.recalled and (all_must_end(r) or r.now_ns < g.paused_until_ns):
-        g.recalled = True       # one recall is enough: if the message is lost, the grant expires
+        # ask the holder to give up its grant, but only once: if the message is lost, the grant expires anyway
+        g.recalled = True
         send_grant(r, g, 0, 0)
 
 
@@ -169,7 +177,7 @@ cdef void note_received(Raft* r, Given* g, uint64_t index) noexcept nogil:
 
 
 cdef int64_t length_now(Raft* r, const Progress* p, const Given* g) noexcept nogil:
-    """The length of the grant that the peer may get now (rule 13). Zero or less means no grant."""
+    """Return the duration of the grant that the peer may get now (lease rule 13). Zero or less means no grant."""
     cdef int64_t left_ns
     if r.config.grant_ns == 0 or r.lease == NULL or r.now_ns <= 0 or p.rate_refused or all_must_end(r):
         return 0
@@ -186,7 +194,7 @@ cdef int64_t length_now(Raft* r, const Progress* p, const Given* g) noexcept nog
 
 
 cdef Given* begin(Raft* r, Given* g, const Message* m) noexcept nogil:
-    """Make commits wait for the sender of `m`, so that it can catch up. Returns the sender's `Given`.
+    """Make commits wait for the follower that requests a grant in `m`, so that it can catch up. Returns its record.
 
     The result is null if out of memory. The wait ends after one heartbeat, unless the sender gets a grant.
     """
@@ -212,7 +220,7 @@ cdef void on_request(Raft* r, Progress* p, Given* g, const Message* m) noexcept 
     if length_ns <= 0 or m.peer_clock_ns <= 0:
         return
     if not stands:
-        # The peer is too far behind: it would need more than one round trip to catch up.
+        # Ignore the request of a peer that would need more than one round trip to catch up.
         if p.state != REPLICATE or p.next <= r.log.committed:
             return
         g = begin(r, g, m)
@@ -234,8 +242,8 @@ cdef void grants_on_report(Raft* r, const Message* m) noexcept nogil:
         return
     if g != NULL:
         review(r, g)
-        # A report is sent before the entries are synced, so it holds only for the process that sent it. If the holder has
-        # restarted, ignore the new process's reports until the old process's grant has expired.
+        # A holder reports entries as received before it syncs them, so a restart may lose those entries. If the holder
+        # has restarted, ignore the new process's reports until the old process's grant has expired.
         if g.until_ns != 0 and g.instance != m.instance:
             return
     if not guard_on(r.config.guards_off, GUARD_GRANT_SYNC):

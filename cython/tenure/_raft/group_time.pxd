@@ -18,15 +18,16 @@ cdef void raft_tell_wall(Raft* r, int64_t wall_ns, int64_t now_ns) noexcept nogi
 # since the same boot.
 cdef void raft_restore_time(Raft* r, int64_t ahead_ns) noexcept nogil
 cdef bint raft_knows_time(const Raft* r) noexcept nogil
-# The group's time at a reading of this member's clock; 0: it is not known yet, or the clock could not be read.
+# Returns the group's time when this member's clock shows `now_ns`. Returns 0 if the group's time is not known yet, or
+# the clock could not be read.
 cdef int64_t raft_time_ns(const Raft* r, int64_t now_ns) noexcept nogil
-# Starts the group's time on a new leader, once it has applied the log that it inherited. `offset_ns` is the date (Unix
-# time) minus the group's time. `least_ns` is the time that the log has reached, a lower bound.
+# Starts the group's time on a new leader, once it has applied the log that it inherited. `offset_ns` is Unix time minus
+# the group's time. `least_ns` is the group's time in the replicated state; the time starts no earlier.
 cdef void raft_begin_time(Raft* r, int64_t offset_ns, int64_t least_ns, int64_t now_ns) noexcept nogil
 # The median of the voters' wall clocks (the earlier of two middle values); 0 without recent values from a majority.
 cdef int64_t raft_median_wall_ns(const Raft* r, int64_t now_ns) noexcept nogil
 
-# ---- for the core
+# ---- internal to the Raft core
 
 cdef void time_heard(Raft* r, const Message* m) noexcept nogil         # takes the time from a message of the current leader
 cdef void wall_heard(Raft* r, Progress* p, const Message* m) noexcept nogil

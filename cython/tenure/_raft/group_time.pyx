@@ -27,7 +27,8 @@ from tenure._raft.state cimport GroupTime, Progress, Raft
 from tenure._raft.types cimport MAX_MEMBERS, Message
 
 cdef enum:
-    # a drift of 1 / LEAST_DRIFT is allowed on top of the configured rate error, even if that is 0
+    # The leader's clock and this member's may drift apart by 1 / LEAST_DRIFT of the elapsed time. This allowance is
+    # added to the configured rate error, even if that is 0.
     LEAST_DRIFT = 1024
     FRESH_NS = 10000000000          # a peer's report of its wall clock or of the group's time is ignored after this long
 
@@ -90,7 +91,7 @@ cdef void wall_heard(Raft* r, Progress* p, const Message* m) noexcept nogil:
 
 
 cdef bint time_of_others(const Raft* r, int64_t now_ns, int64_t* ahead_ns) noexcept nogil:
-    """Set `ahead_ns` from the group's time that peers have recently reported. Returns False if none has.
+    """Set `ahead_ns` to the group's time minus the local clock, from peers' recent replies. False if none had the time.
 
     The greatest reported time is the most accurate, because a report's time in transit only makes it lag.
     """

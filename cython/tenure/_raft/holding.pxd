@@ -15,8 +15,8 @@ from tenure._core.lease cimport LeaseWord
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport Message
 
-# Registers a lease word, which each grant extends and the end of a grant clears. The host keeps the word alive. A member
-# takes at most two words.
+# Registers a lease word, in which the member publishes its grant's expiry: each grant extends the word, and the end of
+# a grant clears it. The host keeps the word alive. At most two words may be registered.
 cdef void raft_add_grant_word(Raft* r, LeaseWord* word) noexcept nogil
 # Makes the member ask for grants during the next `for_ns`. 0 releases the current grant.
 cdef void raft_want_grants(Raft* r, int64_t for_ns, int64_t now_ns) noexcept nogil

@@ -23,7 +23,8 @@ from tenure._raft.state cimport Holding, Raft
 from tenure._raft.types cimport FOLLOWER, MAX_PROMISE_NS, MSG_GRANT_REPORT, NO_MEMBER, OK, Message
 
 cdef enum:
-    REPORTS = 6     # while the log does not grow, a follower asks for renewal at most this often per grant length
+    # while its log does not grow, a follower asks to renew its grant at most this many times in one grant's duration
+    REPORTS = 6
 
 
 cdef void raft_add_grant_word(Raft* r, LeaseWord* word) noexcept nogil:
@@ -50,7 +51,7 @@ cdef bint may_hold(const Raft* r) noexcept nogil:
 
 
 cdef void give_back(Raft* r) noexcept nogil:
-    """Release the grant: first clear the lease words, and only then notify the leader (rule 16)."""
+    """Give up the grant: first stop local reads under it, and only then notify the leader (lease rule 16)."""
     cdef Message* m
     grant_clear(r)
     r.holding.is_asking = False
@@ -61,7 +62,10 @@ cdef void give_back(Raft* r) noexcept nogil:
 
 
 cdef Message* unsent_report(Raft* r) noexcept nogil:
-    """Return the last queued message if it is a report, else null. Updating it lets one report cover several appends."""
+    """Return the last queued message if it is a request for a grant in this term, else null.
+
+    The caller updates that message, so that one request reports the entries of several appends.
+    """
     if r.messages.size == 0:
         return NULL
     cdef Message* last = &r.messages.data[r.messages.size - 1]

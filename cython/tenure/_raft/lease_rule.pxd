@@ -12,7 +12,8 @@ from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport Configuration, Message
 
 cdef bint is_sole_voter(const Raft* r) noexcept nogil
-cdef void lease_open(Raft* r) noexcept nogil            # a new term of leadership begins, without a lease
+# call on becoming leader: allows a lease in the new term, but does not start one
+cdef void lease_open(Raft* r) noexcept nogil
 cdef void lease_withdraw(Raft* r) noexcept nogil        # ends the lease for the rest of the term
 # Ends this member's lease and its grant. It gets neither again, in any term, until `lease_suspended` is cleared.
 cdef void lease_suspend(Raft* r) noexcept nogil
@@ -21,7 +22,8 @@ cdef void lease_suspend(Raft* r) noexcept nogil
 cdef bint lease_add_dependent(Raft* r, LeaseWord* word) noexcept nogil
 # undoes one `lease_add_dependent` of `word`, if any
 cdef void lease_drop_dependent(Raft* r, LeaseWord* word) noexcept nogil
-cdef void lease_close_dependents(Raft* r) noexcept nogil                    # closes and releases all dependent words
+# closes every lease word that `lease_add_dependent` added, and drops the references to them
+cdef void lease_close_dependents(Raft* r) noexcept nogil
 cdef void lease_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
 # Counts a vote towards the lease, which is unsafe (hazard H27). Called only in the simulator's build, with
 # GUARD_ACKNOWLEDGEMENT off.
@@ -30,5 +32,6 @@ cdef void lease_update(Raft* r) noexcept nogil
 # Ends the lease if configuration `to` has other voters, because the lease was computed for the old voters. Call this before
 # switching to `to`, and `lease_update` afterwards.
 cdef void lease_before_switch(Raft* r, const Configuration* to) noexcept nogil
-cdef void grant_clear(Raft* r) noexcept nogil           # ends this member's own grant, and voids its pending requests
+# ends the grant that this member holds as a follower; grants that it has already requested will be ignored
+cdef void grant_clear(Raft* r) noexcept nogil
 cdef void fail(Raft* r, int code) noexcept nogil        # stops the member with `code`, and ends its lease and its grant

@@ -51,7 +51,8 @@ from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport LEADER, MAX_MEMBERS, MAX_PROMISE_NS, OK, Configuration, Message
 
 cdef enum:
-    LAST_GENERATION = 0xFFFFFF          # the highest generation of a lease word; it wraps to 1
+    # a lease word's generation, which counts invalidations, wraps from this value to 1
+    LAST_GENERATION = 0xFFFFFF
     RATE_WINDOW_NS = 5000000000
     MAX_ELAPSED_NS = 0x10000000000000
 
@@ -67,8 +68,9 @@ cdef bint is_sole_voter(const Raft* r) noexcept nogil:
 
 cdef void lease_open(Raft* r) noexcept nogil:
     r.lease_cleared = False
-    # Read the generation before any reply of this term can arrive. Extensions need this generation, so a thread that
-    # invalidates the word later ends the lease for the whole term.
+    # Read the lease word's generation (its count of invalidations) before any reply of this term can arrive. The lease
+    # can be extended only in that generation, so a thread that invalidates the word later ends the lease for the whole
+    # term.
     r.lease_generation = 0 if r.lease == NULL else lease_generation(r.lease)
 
 
@@ -147,7 +149,7 @@ cdef void fail(Raft* r, int code) noexcept nogil:
 
 
 cdef void check_rate(Raft* r, Progress* p, const Message* m) noexcept nogil:
-    """Compare the peer's clock with ours over windows of 5 s (H10).
+    """Compare the rate of the peer's clock with ours, over windows of 5 s (hazard H10).
 
     The peer read its clock after we sent the stamp and before we received the reply. So our clock gives a lower and an
     upper bound for the time between two of the peer's readings. If the peer's elapsed time is outside these bounds, widened
@@ -180,7 +182,10 @@ cdef void check_rate(Raft* r, Progress* p, const Message* m) noexcept nogil:
 
 
 cdef void lease_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil:
-    """Record the promise in a reply to an append or heartbeat of this term, even in a rejection (H27)."""
+    """Count the peer's promise towards the lease. `m` is its reply to an append or heartbeat of this term.
+
+    Even a rejection counts, but the reply to a vote request must not (hazard H27).
+    """
     cdef int64_t stamp = m.stamp_ns, promised = m.promised_ns, until
     if r.config.promise_ns == 0 or stamp <= 0 or stamp > r.now_ns:
         return

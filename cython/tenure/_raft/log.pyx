@@ -89,7 +89,8 @@ cdef int log_truncate(RaftLog* log, uint64_t last) noexcept nogil:
 
 cdef int log_commit_to(RaftLog* log, uint64_t index) noexcept nogil:
     if index > log_last_index(log):
-        return ERR_INVARIANT  # a leader claims that this member stored entries that it lacks: its disk lost them
+        # a leader claims that this member stored entries up to `index`, but the log is shorter: the disk lost them
+        return ERR_INVARIANT
     log.committed = max(log.committed, index)
     return OK
 

@@ -53,7 +53,7 @@ cdef class CompletionInbox:
 
     @property
     def capacity(self) -> int:
-        """The most submissions that may be outstanding, so that the inbox has capacity for every outcome."""
+        """The maximum number of pending submissions. Within this limit, every outcome fits into the inbox."""
         return INBOX
 
     def drain(self, list finished not None) -> None:
@@ -78,7 +78,7 @@ cdef class CompletionInbox:
 
 @cython.final
 cdef class Claim:
-    """A handle by which a caller gives up a pending submission."""
+    """A handle with which a caller abandons a pending submission. A submission that has not started is cancelled."""
 
     def __dealloc__(self):
         waiter_release(self.waiter)

@@ -84,7 +84,10 @@ cdef dict decode_members(bytes data):
 
 
 cdef class GroupCore:
-    """Python's handle of one member. A HostCore creates one for each group after the first."""
+    """Python's handle of a host's member in one Raft group.
+
+    The `HostCore` is the handle for the first group, and creates a `GroupCore` for each other group.
+    """
 
     def __init__(self):
         raise TypeError("a HostCore makes the cores of its groups")
@@ -101,7 +104,9 @@ cdef class GroupCore:
         # relaxed, for the load and the store: `generation_word` is only a cache that saves the call of `getpid`
         if generation_word.load(memory_order_relaxed) != <uint64_t>self.pid:
             if getpid() != self.pid:
-                this_process()      # closes the inherited directory lock and ports, unless a fork hook has done so
+                # Called for its side effect: it closes the inherited directory lock and listening sockets, unless a
+                # fork hook has done so.
+                this_process()
                 raise ForkedProcess("this process is a fork: the host belongs to its parent")
             generation_word.store(self.pid, memory_order_relaxed)
         return 0
@@ -161,9 +166,10 @@ cdef class GroupCore:
         return (int(OUTCOME_GIVEN_UP), 0, 0, 0, None) if certain else None
 
     def read(self, int64_t limit_ns) -> int:
-        """The fast path of a quorum read. Returns the applied index (> 0), or on failure -(nanoseconds spent) (<= 0).
+        """Confirm a read with a quorum, waiting at most `limit_ns`. This is a faster form of `call` for SUBMIT_READ.
 
-        After a failure, use `call` to learn the reason. Ctrl-C ends the wait.
+        Returns the applied index (> 0). On failure, returns the negated number of nanoseconds spent (<= 0). After a
+        failure, use `call` to learn the reason. Ctrl-C ends the wait.
         """
         cdef int64_t began_ns = clock_monotonic_ns()
         cdef Waiter* waiter
@@ -234,7 +240,7 @@ cdef class GroupCore:
     ) -> Claim:
         """Submit without waiting. The outcome arrives in `inbox` under `tag`.
 
-        Without `wakes`, a sleeping host sees the submission only after `wake`, or at its next tick.
+        If `wakes` is False, a sleeping host sees the submission only after a call of `wake`, or at its next tick.
         """
         cdef Claim claim = Claim.__new__(Claim)
         # A waiter has two references. `claim` takes the caller's reference. The host's reference goes into the inbox with
@@ -255,7 +261,7 @@ cdef class GroupCore:
         cdef MemberGauges copy
         gauges_copy(&copy, self.member.gauges, sizeof(copy))
         cdef dict gauges = copy
-        # relaxed: statistics, which order nothing
+        # relaxed: these counters are only statistics, and order no other memory
         gauges["passes"] = self.host.shared.passes.load(memory_order_relaxed)
         gauges["late_passes"] = self.host.shared.late_passes.load(memory_order_relaxed)
         gauges["missed_ticks"] = self.host.shared.missed_ticks.load(memory_order_relaxed)

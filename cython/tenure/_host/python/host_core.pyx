@@ -119,7 +119,9 @@ class CoreError(Exception):
 
 
 def _let_go_in_child(HostCore core, bint has_lock_file) -> None:
-    if has_lock_file:       # otherwise the child has closed the inherited descriptors, and may have reused their numbers
+    # `has_lock_file`: the lock's descriptor still refers to the lock file. If not, the forked child has closed the
+    # inherited descriptors, and may have reused their numbers.
+    if has_lock_file:
         core.let_go()
 
 
@@ -157,7 +159,8 @@ cdef class HostCore(GroupCore):
         self.pid = getpid()
         for one in (machine, *further):
             if one is not None and (<NativeMachine?>one).is_taken():
-                raise CoreError("machine", 1)       # fail before the directory is opened
+                # a host has already used this state machine: fail before the directory is opened
+                raise CoreError("machine", 1)
         if len(further) >= MAX_GROUPS:
             raise ValueError("too many groups")
         if len(cluster_id) != 16:
@@ -179,7 +182,7 @@ cdef class HostCore(GroupCore):
         cores = []
         for one in further:
             core = GroupCore.__new__(GroupCore)
-            # a further group is founded, or recovered, with the first group's `voters` and `learners`
+            # the other groups, whether new or recovered, start from the same `voters` and `learners` as the first
             self.open_member(core, one, False, &raft, voters, learners, 0, &wal)
             cores.append(core)
         self.further = tuple(cores)
@@ -206,7 +209,8 @@ cdef class HostCore(GroupCore):
         if self.host.directory == NULL:
             raise storage_exception(&error)
         process.let_go_in_children(self, self.host.directory.lock_fd, _let_go_in_child)
-        if self.host.directory.name_error not in (0, EACCES):   # EACCES is normal if another user owns the parent
+        # `name_error` is the errno from syncing the parent directory. EACCES is normal if another user owns the parent.
+        if self.host.directory.name_error not in (0, EACCES):
             logger.warning(
                 "member %d: the name of %s could not be synced in its parent directory (%s). After a power cut now the "
                 "directory may be missing: where that matters, run `sync` once, or keep it on another file system", host_id,
@@ -271,7 +275,7 @@ cdef class HostCore(GroupCore):
             self, GroupCore into, NativeMachine machine, bint dumps, const RaftConfig* settings, tuple voters, tuple learners,
             uint64_t base_index, const WalOptions* options
     ) except -1:
-        """Open this host's member of the next group, and make `into` that member's Python handle."""
+        """Add one more Raft group to this host: open the host's member of that group, and make `into` its handle."""
         cdef RaftConfig config = settings[0]
         cdef Member* m = <Member*>calloc(1, sizeof(Member))
         cdef Replica replica
@@ -329,7 +333,8 @@ cdef class HostCore(GroupCore):
         self.open_state(m, found, &chosen)
         fill_ids(configuration.voters, &configuration.voters_count, voters)
         fill_ids(configuration.learners, &configuration.learners_count, learners)
-        # A snapshot's configuration applies only if the snapshot is later than `base_index`.
+        # The caller's `voters` and `learners` are the configuration at `base_index`. They replace a snapshot's
+        # configuration, unless the snapshot is later than `base_index`.
         if found.has_snapshot and found.snapshot.index <= base_index:
             found.snapshot.configuration = configuration
         if chosen.index > base_index:
@@ -429,7 +434,8 @@ cdef class HostCore(GroupCore):
 
     def __dealloc__(self):
         if self.host == NULL or getpid() != self.pid:
-            return  # a forked child owns neither the threads nor the sockets, and shares the parent's epoll
+            # free nothing in a forked child: it owns neither the threads nor the sockets, and shares the parent's epoll
+            return
         # acquire: pairs with the store in `start`, which another thread may have called
         if self.running.load(memory_order_acquire):
             with nogil:
@@ -457,7 +463,8 @@ cdef class HostCore(GroupCore):
         `shutdown_limit_ns`.
         """
         self.check_fork()
-        # release: pairs with the loads in the `submit` methods, so a caller that the closed queue refuses sees `closed`
+        # release: pairs with the loads in the `submit` methods. If a push fails because the queue is closed, the
+        # submitting thread then also sees `closed`.
         self.host.shared.closed.store(1, memory_order_release)
         # acq_rel: only the caller that reads 1 joins the threads. The exchange pairs with the store in `start`, so that
         # caller sees the started threads.
@@ -470,7 +477,10 @@ cdef class HostCore(GroupCore):
         wakeup_notify(&self.host.shared.applies_wakeup)
 
     def hurry(self) -> None:
-        """Force the shutdown that another thread is waiting for in `close`. Harmless if the host has stopped already."""
+        """Turn a graceful shutdown, for which another thread waits in `close`, into a forced stop.
+
+        Does not wait. Harmless if the host has stopped already.
+        """
         self.check_fork()
         # release: pairs with the loop's load of `stopping`; 2 means a forced stop
         self.host.shared.stopping.store(2, memory_order_release)
@@ -500,7 +510,10 @@ cdef class HostCore(GroupCore):
         return item
 
     def set_credentials(self, SecureContext members_tls, SecureContext clients_tls) -> bool:
-        """Replace the credentials for future connections; None keeps the old ones. On False, try again later."""
+        """Replace the TLS contexts for future connections; None keeps the old context.
+
+        Returns False if the request could not be queued; try again later.
+        """
         cdef Submission* s
         self.check_fork()
         s = <Submission*>calloc(1, sizeof(Submission))

@@ -28,7 +28,8 @@ cdef class MachineEdge:
     cdef uint64_t first_index       # the index of the snapshot that the member starts from; 0 = none
     cdef uint64_t first_term
     cdef readonly bint has_log      # the directory had entries or a snapshot when it was opened
-    cdef uint32_t generation        # the generation of the batch that `next_work` returned last
+    # The generation of the batch that `next_work` returned last. Each restore of a snapshot begins a new generation.
+    cdef uint32_t generation
     cdef ApplyBatch* ahead          # a batch that was popped from the queue, but not returned by `next_work` yet
     cdef bint raised                # the machine raised an exception, so this generation's remaining batches are dropped
 

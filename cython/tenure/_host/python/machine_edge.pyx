@@ -34,7 +34,8 @@ from tenure._storage.snapshot_file cimport SnapshotName, snapshot_open, snapshot
 from tenure.errors import InvalidArgument
 
 cdef enum:
-    GATHERED_BYTES = 1 << 20    # batches are joined only up to this size, since their commands are copied for Python
+    # `gather` stops joining batches once their commands reach this size, since the commands are copied for Python
+    GATHERED_BYTES = 1 << 20
 
 ENTRIES, DUMP, RESTORE = 0, int(BATCH_DUMP), int(BATCH_RESTORE)
 
@@ -153,7 +154,7 @@ cdef class MachineEdge:
         apply_batch_free(self.ahead)
 
     def start_with(self) -> tuple | None:
-        """Return the index and the pieces of the snapshot that this member starts from; None if there is none."""
+        """Return (index, iterator over the contents) of the snapshot that this member starts from, or None."""
         if self.first_index == 0:
             return None
         return self.first_index, SnapshotPieces(self, self.first_index, self.first_term)
@@ -163,7 +164,8 @@ cdef class MachineEdge:
     cdef ApplyBatch* pop(self) noexcept:
         """Return the next batch, or null.
 
-        After the machine has raised an exception, the remaining batches of that generation are dropped.
+        After the machine has raised an exception, batches are dropped until the restore of a snapshot begins a new
+        generation.
         """
         cdef ApplyBatch* batch
         while True:
@@ -216,7 +218,7 @@ cdef class MachineEdge:
             apply_batch_free(batch)
 
     def pieces(self, uint64_t index, uint64_t term) -> SnapshotPieces:
-        """The pieces of the snapshot that a RESTORE names."""
+        """Return an iterator over a snapshot's contents. `index` and `term` come from a RESTORE of `next_work`."""
         return SnapshotPieces(self, index, term)
 
     def begin_call(self, uint64_t index, int64_t limit_ns) -> None:
@@ -282,7 +284,7 @@ cdef class MachineEdge:
         self.submit(s)
 
     def went_wrong(self, uint64_t index) -> None:
-        """Report that the machine raised an exception, so that the machine's state is unreliable.
+        """Report that the state machine raised an exception, which leaves its state unreliable.
 
         `index` is the index of the command that raised, or 0 if that may have been any of several commands.
         """
@@ -290,7 +292,10 @@ cdef class MachineEdge:
         self.submit(self.prepare(SUBMIT_RAISED, index))
 
     def dumped(self, uint64_t index, list pieces) -> None:
-        """Hand over the requested snapshot, with everything up to `index` applied. `pieces` is None if the dump failed."""
+        """Hand the host the snapshot that a DUMP of `next_work` asked for.
+
+        `pieces` is the state with everything up to `index` applied, as byte strings, or None if the dump failed.
+        """
         cdef Submission* s = self.prepare(SUBMIT_DUMPED, index)
         try:
             if pieces is not None:

@@ -12,11 +12,13 @@ from tenure._storage.directory cimport Directory
 from tenure._storage.error cimport StorageError
 from tenure._storage.wal cimport RecoveredGroup
 
-# Begins a dump when one is due, and drops a bounded number of unneeded entries from memory. True if there are more to drop.
+# Begins a snapshot when one is due, and drops a bounded number of unneeded log entries from memory. Returns True if
+# there are more to drop.
 cdef bint snapshots_step(Member* m, int64_t monotonic_ns) noexcept nogil
 # Asks for a snapshot of all that is applied. Returns the index that the snapshot will cover; 0 if the member takes none.
 cdef uint64_t snapshots_request(Member* m) noexcept nogil
-# Takes over the dump that the thread of a Python state machine was asked for. `dump` is null if that thread failed.
+# Call when a Python state machine's thread delivers the dump that was requested. Takes ownership of `dump`, and queues
+# it for writing. A null `dump` counts as a failed snapshot.
 cdef void snapshots_dumped(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil
 # Handles a finished JOB_WRITE, and takes the job over. Returns 0, or the code that the member must fail with.
 cdef int snapshots_done(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nogil

@@ -49,19 +49,23 @@ cdef enum:
     DUE_BYTES = 64 << 20        # a snapshot is due once commands of this total size were applied since the last one
     # how many entries before the latest snapshot stay in memory; the option `snapshot_every` applies if it is lower
     TRAILING_ENTRIES = 10000
-    LAG_ENTRIES = 100000        # the most entries before the latest snapshot that stay in memory for an active member
+    # the most entries before the latest snapshot that stay in memory for a lagging follower that was recently active
+    LAG_ENTRIES = 100000
     KEPT_BYTES = 64 << 20       # the most bytes of entries before the latest snapshot that stay in memory
     # One compaction step drops this many entries from memory, or a 32nd of the log if that is more. A long log takes larger
     # steps because each step moves all remaining entries.
     DROPPED_AT_ONCE = 4096
     RETRY_NS = 2000000000       # the delay before a failed snapshot is retried
-    CHECK_NS = 1000000000       # how often to check whether an active member still needs the kept entries
+    CHECK_NS = 1000000000       # how often to check whether a lagging follower still needs the entries kept for it
 
 
 # --------------------------------------------------------------------------------------------------------- compaction
 
 cdef uint64_t back_from_latest(const Member* m, uint64_t most) noexcept nogil:
-    """Return the latest snapshot's index minus `most`, or a higher index if the entries between exceed KEPT_BYTES."""
+    """Return the index up to which to compact, so that at most `most` entries up to the latest snapshot stay in memory.
+
+    Fewer entries stay if their size would exceed KEPT_BYTES.
+    """
     cdef uint64_t at = m.snapshots.latest.index, offset = m.raft.log.offset, bytes = 0
     while at > offset and m.snapshots.latest.index - at < most:
         bytes += entry_bytes(&m.raft.log.entries.data[at - offset - 1])
@@ -101,7 +105,8 @@ cdef uint64_t may_forget(Member* m) noexcept nogil:
     if needed < index:
         index = max(needed, back_from_latest(m, LAG_ENTRIES))
     if m.python.present:
-        index = min(index, m.python.handed)     # a Python machine that rolled back needs the later entries again
+        # keep the entries that the Python machine has yet to get: after a rollback, it needs old entries again
+        index = min(index, m.python.handed)
     if m.raft.role != LEADER:
         return index
     for i in range(m.transfer.peers.size):
@@ -128,7 +133,7 @@ cdef void snapshots_tick(Member* m, int64_t monotonic_ns) noexcept nogil:
 
 
 cdef bint compact_some(Member* m) noexcept nogil:
-    """Drop entries up to `compact_to`, a bounded number at once. True when there are more."""
+    """Drop a bounded number of in-memory log entries, up to index `compact_to`. Returns True if more must go."""
     cdef uint64_t offset = m.raft.log.offset, target = m.snapshots.compact_to
     if target <= offset:
         m.snapshots.compact_to = 0
@@ -228,7 +233,8 @@ cdef void write(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil:
     job.machine = m.machine
     job.snapshot.index = m.raft.log.applied
     memcpy(&job.snapshot.configuration, &m.raft.configuration, sizeof(Configuration))
-    # besides the new file, keep the file of `latest`; if that file is damaged (`renew`), keep the file of `previous`
+    # Keep one older snapshot file besides the new one: that of `latest`, or that of `previous` if `latest` is damaged,
+    # which `renew` indicates.
     job.keep_from = m.snapshots.previous.index if m.snapshots.renew else m.snapshots.latest.index
     job.dump = dump
     if dump == NULL or not log_term(&m.raft.log, job.snapshot.index, &job.snapshot.term) or not snapshotter_push(
@@ -281,7 +287,7 @@ cdef int snapshots_done(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexc
 
 
 cdef int written(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nogil:
-    """Handle a finished snapshot of this member. Takes over the job."""
+    """Handle a finished JOB_WRITE of this member's own snapshot, successful or not. Frees the job."""
     cdef int code = job.code
     m.snapshots.running = False
     if code != STORAGE_OK:
@@ -296,7 +302,7 @@ cdef int written(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nog
         m.snapshots.latest = job.snapshot
         m.snapshots.latest_bytes = m.snapshots.cut_bytes
         m.snapshots.renew = False
-        # pass the configuration as of the snapshot's index, whatever was applied since
+        # give Raft the configuration as of the snapshot's index: the current configuration may be newer
         raft_note_snapshot(m.raft, job.snapshot.index, &job.snapshot.configuration)
         snapshots_forget(m)
         gauge_add(&m.gauges.snapshots, 1)
@@ -397,7 +403,7 @@ cdef int snapshots_load(
             if damaged[0] == 0:
                 memcpy(&newest, error, sizeof(StorageError))
             damaged[0] += 1
-            code = STORAGE_OK   # try an older snapshot, which the log may still reach back to
+            code = STORAGE_OK   # try the next older snapshot: the log may still have all entries after that one
     names.release()
     if code == STORAGE_OK and chosen.index == 0 and found.has_snapshot:
         if newest.code != 0:

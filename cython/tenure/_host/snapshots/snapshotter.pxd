@@ -32,26 +32,29 @@ cdef enum SnapshotJobKind:
     JOB_RESUME = 5
     JOB_FORGET = 6              # removes the group's partly received files. The job is not returned to the loop
     JOB_IDENTIFY = 7            # writes `member_id` and `start_counter` to the directory's identity file
-    # Records `ahead_ns`: how far the clock that the group's members share is ahead of this host's lease clock
-    # (_storage/time_note.pxd). The job is not returned to the loop.
+    # Writes `ahead_ns` to disk (_storage/time_note.pxd). That is the clock that the group's members share for TTLs,
+    # minus this host's monotonic lease clock. The job is not returned to the loop.
     JOB_NOTE_TIME = 8
 
 cdef struct SnapshotJob:
     int32_t kind                # SnapshotJobKind
     uint32_t group
-    # `index` and `term` name the file. The JOB_STORE of the last chunk fills in the other fields, from the file.
+    # `snapshot.index` and `snapshot.term` name the file. The JOB_STORE of the last chunk fills in the rest of
+    # `snapshot`, from the file.
     Snapshot snapshot
     StateMachine machine        # supplies the dump and load functions; `machine.self` is passed only to `load_begin`
     int32_t code                # StorageCode, MachineCode or SNAPSHOT_STOPPED, filled in by the thread
-    void* dump                  # the job owns the dump until the thread has read it
+    void* dump                  # JOB_WRITE: the state to write; the job owns it until the thread has read it
     uint64_t keep_from
     uint64_t peer
     uint64_t offset
     SnapshotBytes bytes_of
-    bint in_full                # the peer's request carried a `SnapshotBytes`, so the reply carries one too
+    # JOB_SERVE: the peer's request carried a file's size and checksum (`bytes_of`), so the reply carries them too
+    bint in_full
     size_t wanted
     Vec[char] chunk
-    void* load                  # owned by the job: a complete, verified state whose snapshot file is durable
+    # The result of the last JOB_STORE, owned by the job: a complete, verified state whose snapshot file is durable.
+    void* load
     uint64_t bytes
     uint64_t member_id
     uint64_t start_counter

@@ -42,9 +42,11 @@ from tenure._storage.snapshot_file cimport (
 from tenure._storage.time_note cimport time_note_write
 
 cdef enum:
-    MAX_JOBS = 1024                 # limits the jobs in flight that return to the loop, so the `done` queue never overflows
+    # The most jobs in flight, so that the `done` queue never overflows. Only jobs that return to the loop count.
+    MAX_JOBS = 1024
     CHUNK_BYTES = 256 << 10
-    SERVED_FOR_NS = 30000000000     # a served file is closed once no peer has requested it for this long
+    # a snapshot file that was opened for peers is closed once no peer has requested it for this long
+    SERVED_FOR_NS = 30000000000
 
 cdef struct Served:
     uint32_t group
@@ -94,7 +96,8 @@ cdef int write_chunks(Snapshotter* snapshotter, SnapshotJob* job, SnapshotSink* 
             if snapshot_append(sink, chunk.data, chunk.size) != STORAGE_OK:
                 code = sink.error.code
     chunk.release()
-    job.machine.dump_close(job.dump)    # before the sync, so that the memory which the dump holds can be freed
+    # close the dump before the file is synced, so that the dump's memory can be freed without waiting for the disk
+    job.machine.dump_close(job.dump)
     job.dump = NULL
     return STORAGE_OK if code == MACHINE_END else code
 
@@ -129,7 +132,10 @@ cdef bint same_bytes(const SnapshotBytes* one, const SnapshotBytes* other) noexc
 
 
 cdef void close_unused(Archive* archive, int64_t now_ns) noexcept nogil:
-    """Close served files that were not requested lately. A removed file takes disk space for as long as it is open."""
+    """Close the snapshot files that were opened for peers, but not requested lately.
+
+    A removed file takes disk space for as long as it is open.
+    """
     cdef size_t i = archive.served.size
     while i > 0:
         i -= 1
@@ -225,7 +231,7 @@ cdef int receive(
 
 
 cdef SnapshotSink* incoming(Archive* archive, const SnapshotJob* job) noexcept nogil:
-    """Return the open file that the job's chunk continues; null if no such file is open at the job's offset."""
+    """Return the partly received file to append the job's chunk to; null if it is not open at the job's offset."""
     cdef Incoming* found
     cdef size_t i
     for i in range(archive.incoming.size):
@@ -253,7 +259,8 @@ cdef int sound_bytes(
         if job.chunk.size == 0:
             break
     snapshot_source_close(source)
-    return STORAGE_OK if code == STORAGE_CORRUPT else code     # reading a partial file always ends in STORAGE_CORRUPT
+    # STORAGE_CORRUPT is no error here: reading a partial file always ends with that code
+    return STORAGE_OK if code == STORAGE_CORRUPT else code
 
 
 cdef int resume(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noexcept nogil:
@@ -280,7 +287,8 @@ cdef int resume(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) no
     names.release()
     job.chunk.clear()
     if job.snapshot.index == 0 and code != SNAPSHOT_STOPPED:
-        forget(archive, directory, job.group)   # nothing to resume: several partial files, an outdated one or no valid one
+        # Nothing can be resumed: there are several partial files, an outdated one, or no valid one. Remove them.
+        forget(archive, directory, job.group)
     return SNAPSHOT_STOPPED if code == SNAPSHOT_STOPPED else STORAGE_OK
 
 

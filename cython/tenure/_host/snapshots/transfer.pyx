@@ -172,7 +172,7 @@ cdef void send_chunk(Member* m, const SnapshotJob* job) noexcept nogil:
 
 
 cdef bint may_serve(Member* m, const SnapshotPeer* peer) noexcept nogil:
-    """Whether a chunk may be read for the peer: only one at a time, and none while the previous one is still queued."""
+    """Whether a chunk may be read for the peer: none is being read, and its send queue is below CHUNK_BYTES."""
     cdef PeerStatistics statistics
     return (
         not peer.serving and transport_statistics(m.transport, peer.id, &statistics)
@@ -238,7 +238,7 @@ cdef void forget(Member* m) noexcept nogil:
     cdef SnapshotJob* job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     memset(&m.transfer.download, 0, sizeof(Download))
     if job == NULL:
-        return                  # the partial file is removed when the next download begins
+        return                  # out of memory: the partial file stays until the next download begins
     job.kind = JOB_FORGET
     job.group = m.group
     if not snapshotter_push(m.snapshots.snapshotter, job):
@@ -294,10 +294,11 @@ cdef bint transfer_hold(Member* m, const Message* message, int64_t monotonic_ns)
             message.to != m.id or message.snapshot == NULL or message.term < m.raft.term or m.raft.failed != OK
             or message.snapshot.index <= m.raft.log.committed
             or log_matches(&m.raft.log, message.snapshot.index, message.snapshot.term)):
-        return False            # the Raft core finds by itself that there is nothing to install
+        return False            # no download is needed: the Raft core gets the message, and finds nothing to install
     if m.machine.load_begin == NULL or t.installing != 0 or (
             t.receiving and message.term < t.held.term):
-        # drop the message: the machine cannot load snapshots, one is being installed, or a later term's message is held
+        # Drop the message: the machine cannot load snapshots, a snapshot is being installed, or this member is
+        # downloading for a MSG_SNAP of a later term.
         return True
     copy = <Snapshot*>malloc(sizeof(Snapshot))
     if copy == NULL:
@@ -382,9 +383,10 @@ cdef void store_chunk(
         return
     if snapshotter_push(m.snapshots.snapshotter, job):
         t.storing = True
-        # The next timeout is twice the time since the last request. If this chunk was requested twice, that time
-        # underestimates the round trip, and the duplicate also delays the next chunk. So the timeout shrinks by at most
-        # a quarter, which does not undo a retry's doubling. Otherwise every chunk would be sent twice.
+        # Set the timeout for the next chunk to twice this chunk's round trip, measured from the last request. If this
+        # chunk was requested twice, that measurement is too short, and the duplicate also delays the next chunk. So the
+        # timeout shrinks by at most a quarter, which does not undo the doubling at a retry. Without this limit, every
+        # chunk would be sent twice.
         t.retry_timeout_ns = max(2 * (monotonic_ns - t.asked_ns), t.retry_timeout_ns * 3 // 4)
         t.retry_timeout_ns = min(max(t.retry_timeout_ns, <int64_t>ASK_AGAIN_NS), <int64_t>MAX_RETRY_TIMEOUT_NS)
     else:
@@ -413,7 +415,7 @@ cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_n
     if code != STORAGE_OK:
         snapshots_count_failure(m, monotonic_ns)
         memset(&t.download, 0, sizeof(Download))    # the snapshot thread has removed the file
-        free_held(t)            # drop the held MSG_SNAP; the leader sends another after SILENT_NS
+        free_held(t)            # drop the leader's snapshot offer (MSG_SNAP); the leader sends another after SILENT_NS
         snapshot_job_free(job)
         return OK if snapshots_is_harmless(code) else code
     t.download.received += job.bytes
@@ -424,7 +426,9 @@ cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_n
         snapshot_job_free(job)
         return OK
     memset(&t.download, 0, sizeof(Download))
-    t.held.snapshot[0] = job.snapshot       # a resumed snapshot may be older than the one that the leader offered
+    # Make the leader's MSG_SNAP name the snapshot that was downloaded. After a resumed download, that snapshot may be
+    # older than the one that the leader offered.
+    t.held.snapshot[0] = job.snapshot
     offer(m, job, now_ns)
     discard(m, job)
     return OK
@@ -462,7 +466,7 @@ cdef void on_gone(Member* m, uint64_t from_, const SnapshotData* head, int64_t m
         return
     forget(m)
     if head.index == t.held.snapshot.index and head.term == t.held.snapshot.term:
-        free_held(t)            # drop the held MSG_SNAP; the leader sends another after SILENT_NS
+        free_held(t)            # drop the leader's snapshot offer (MSG_SNAP); the leader sends another after SILENT_NS
         return
     choose_download(m)
     ask(m, True, monotonic_ns)
@@ -480,13 +484,16 @@ cdef bint transfer_adopt(Member* m, const Snapshot* snapshot) noexcept nogil:
         m.machine.load_close(t.load)
     else:
         job.machine = m.machine
-        job.load = t.load       # after `load_adopt`, the load may hold the machine's previous state, which is slow to free
+        # Free `t.load` on the snapshot thread. After `load_adopt`, it may hold the machine's previous state, which is
+        # slow to free.
+        job.load = t.load
         discard(m, job)
     t.load = NULL
     t.installing = snapshot.index
     m.snapshots.latest = snapshot[0]
     m.snapshots.latest_bytes = m.snapshots.total_bytes
-    memset(&m.snapshots.previous, 0, sizeof(Snapshot))      # the log does not reach back to `previous`
+    # the log now starts after the installed snapshot, so no older snapshot can serve as a fallback
+    memset(&m.snapshots.previous, 0, sizeof(Snapshot))
     m.snapshots.marked = snapshot.index
     m.snapshots.compact_to = 0
     m.snapshots.applied_bytes = 0
