@@ -73,10 +73,10 @@ cdef class StoreDriver:
     def __dealloc__(self):
         store_release(self.store)
 
-    # ---- a leader's side
+    # ---- methods for a leader: evaluate writes, and turn their changes into log entries
 
     def lead(self, uint64_t term, uint64_t applied) -> None:
-        """Begin to evaluate, as the leader of `term`."""
+        """Begin to evaluate writes as the leader of `term`. All entries of earlier terms must have been applied."""
         store_lead(self.store, term, applied)
 
     def follow(self) -> None:
@@ -84,7 +84,7 @@ cdef class StoreDriver:
         store_follow(self.store)
 
     def agree(self, uint32_t kinds) -> None:
-        """Allow the kinds of effects up to `kinds`, as if all members knew them."""
+        """Let log entries use the effect kinds numbered up to `kinds`, as if every member's build supported them."""
         self.store.head.kinds = kinds
 
     def begin_atomic_write(self, int64_t wall_ms=0, *, bint undoable=False) -> None:
@@ -135,21 +135,21 @@ cdef class StoreDriver:
         self.check(swap_databases(&self.store.head, one, other))
 
     def date(self, int64_t offset_ms) -> None:
-        """Set the offset of the date from the group's time."""
+        """Set the offset that is added to the group's time to get the date (Unix time)."""
         self.check(move_date(&self.store.head, offset_ms))
 
     def message(self, uint32_t kind, bytes channel not None, bytes text not None) -> None:
         self.check(put_message(&self.store.head, kind, key_of(channel), key_of(text)))
 
     def live(self, uint32_t database, bytes key not None) -> object:
-        """Return a key's value as evaluation sees it; None if the key is missing or has expired."""
+        """Return a key's value, including uncommitted changes; None if the key is missing or has expired."""
         cdef bint done
         cdef Item* item = store_key(self.store, database, key_of(key), &done)
         self.check(done)
         return None if item == NULL else shown(self.store.versions.base, item)
 
     def entry(self) -> bytes | None:
-        """Return the effects since the last entry as a new entry; None if there are none."""
+        """Return the changes made since the previous entry, encoded as a new log entry; None if there are none."""
         cdef bint failed
         cdef Blob* blob = store_entry(self.store, &failed)
         if blob == NULL:
@@ -160,14 +160,14 @@ cdef class StoreDriver:
         return entry
 
     def logged(self, uint64_t index) -> None:
-        """Report that the log accepted the last entry at `index`."""
+        """Report that the log accepted the latest result of `entry()`, and gave it `index`."""
         self.check(store_logged(self.store, index))
 
     def refused(self) -> None:
-        """Report that the log refused the last entry, which undoes its changes."""
+        """Report that the log refused the latest result of `entry()`. The store undoes that entry's changes."""
         store_refused(self.store)
 
-    # ---- any member's side
+    # ---- methods for any member, leader or follower
 
     def machine(self) -> KeyValueMachine:
         """Return a `KeyValueMachine` over this store, for reading. A host may run it once this driver stops writing."""
@@ -223,7 +223,10 @@ cdef class StoreDriver:
         return found
 
     def head(self) -> dict:
-        """Return all keys of the head as a dict: (database, key) -> (type, expiry, a string or a collection's pairs)."""
+        """Return the newest state, including uncommitted changes, as {(database, key): (type, expiry, value)}.
+
+        The value of a collection is a list of its elements, as (key, value) pairs.
+        """
         return self.all_of(&self.store.versions.head)
 
     def committed(self) -> dict:

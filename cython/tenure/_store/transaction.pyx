@@ -1,4 +1,4 @@
-"""Evaluates transactions, and writes their requests for Python; see `transaction.pxd`.
+"""Evaluates transactions, and lets Python encode their requests and decode their answers; see `transaction.pxd`.
 
 A *version* counts the store's atomic writes. A *live* key is one that has not expired.
 """
@@ -28,7 +28,7 @@ cdef enum:
     LONGEST_TTL_MS = 0x10000000000000
     TO_THE_END = 0
     GOES = 0
-    MARGIN_BYTES = 1 << 20      # memory that copies of tree nodes may take during one transaction
+    MARGIN_BYTES = 1 << 20      # an allowance for the tree nodes that one transaction copies
 
 
 # ------------------------------------------------------------------------------------------------------- what was read
@@ -238,9 +238,9 @@ def encode(uint32_t database, uint64_t version, dict keys not None, list ranges 
 
     Args:
         version: the version of the state that was read.
-        keys: whether each key that was read was there.
-        ranges: (first, end or None, how many keys there were between them).
-        writes: (value, TTL in milliseconds or 0) by key, None to delete it.
+        keys: maps each key that was read to whether it existed.
+        ranges: for each range that was read, (first key, end key or None, number of keys in the range).
+        writes: maps each key to (value, TTL in milliseconds or 0), or to None to delete the key.
     """
     cdef list fields = [<int>LANGUAGE_TRANSACTION, database, version, len(keys)]
     cdef bytes key, first, end, value

@@ -57,7 +57,7 @@ def memory_of(KeyValueMachine machine not None) -> tuple[int, int, int]:
 
 
 def evictable_bytes_of(KeyValueMachine machine not None) -> int:
-    """About how many bytes of the committed state eviction could free."""
+    """Estimate how many bytes eviction could free in the committed state."""
     return committed_of(machine).evictable
 
 

@@ -17,7 +17,8 @@ inline uint64_t folded(uint64_t a, uint64_t b) noexcept {
 }
 
 inline uint64_t digest_bytes(const char* bytes, std::size_t size, uint64_t seed) noexcept {
-    constexpr uint64_t A = 0x9E3779B97F4A7C15u, B = 0xC2B2AE3D27D4EB4Fu;  // odd, with about as many ones as zeros
+    // Mixing constants: both are odd, and have about as many one bits as zero bits.
+    constexpr uint64_t A = 0x9E3779B97F4A7C15u, B = 0xC2B2AE3D27D4EB4Fu;
     uint64_t digest = folded(seed ^ A, size ^ B);
     uint64_t one, two;
     while (size >= 16) {

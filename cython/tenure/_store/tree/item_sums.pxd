@@ -28,7 +28,10 @@ cdef inline uint64_t digest_of_value(const char* base, const Item* item) noexcep
 
 
 cdef inline uint64_t tree_bytes(const Versions* v) noexcept nogil:
-    """Return a byte counter. Read before and after a change of a tree, it gives the growth of the tree's nodes."""
+    """Return the bytes in use minus `retired_bytes`. Only the difference between two results has a meaning.
+
+    Call this before and after changing a tree, to learn by how many bytes the tree's nodes have grown.
+    """
     return v.space.in_use - v.retired_bytes
 
 

@@ -32,8 +32,8 @@ cdef enum:
     MAX_SKIP = 1024             # the longest common prefix that a node stores
     DATABASES = 17              # 16 for clients, and one for the group's internal records
     OWN_DATABASE = 16
-    # The number of keyspaces: the databases, and for each client database the TTLs of its hash fields
-    # (state/field_ends.pxd).
+    # The number of keyspaces (elements of `Root.databases`): the 17 databases, plus one for each client database, which
+    # stores the TTLs of that database's hash fields (state/field_ends.pxd).
     KEYSPACES = 33
 
 cdef enum Shape:
@@ -55,10 +55,10 @@ cdef enum Form:
     FORM_SEPARATOR = 3          # no value: the item is a separator key in an inner node
 
 cdef struct Item:
-    uint64_t birth              # the version that created the item
+    uint64_t birth              # the version of the store in which the item was created
     uint32_t key_size           # the key's size in bytes, including the sort prefix, if any
     uint16_t value_size
-    uint8_t form                # Form
+    uint8_t form                # how the value is stored: a `Form`
     uint8_t type                # the value's data type
 
 cdef struct Blob:
@@ -88,7 +88,7 @@ cdef struct Database:
     uint64_t bytes              # the memory of the database's nodes and items, including blobs and collections
 
 cdef enum KeyClass:
-    # The properties of a key that decide whether an eviction policy may evict the key, as bits.
+    # Bit flags for the properties of a key that decide whether an eviction policy may evict it.
     HAS_TTL = 1
     IS_RESERVED = 2             # the key begins with "tenure:"
     KEY_CLASSES = 4
@@ -102,8 +102,8 @@ cdef struct Root:
     # One whole state of the store: the roots of all its trees.
     uint64_t version            # the number of atomic writes that produced this state
     uint64_t index              # the index of the log entry that produced this state
-    uint64_t time_ms            # the latest group's time that the log has recorded up to this state
-    int64_t offset_ms           # the date (Unix time as the group sees it) minus the group's time
+    uint64_t time_ms            # the latest reading of the group's clock that was logged up to this state
+    int64_t offset_ms           # add this to the group's time to get the date (Unix time as the group sees it)
     Database databases[KEYSPACES]
     Weights weights[DATABASES]
 
@@ -113,7 +113,7 @@ cdef struct Key:
 
 
 cdef inline uint32_t field_ends_of(uint32_t database) noexcept nogil:
-    """The keyspace with the TTLs of the hash fields in a client's database."""
+    """Return the index in `Root.databases` that stores the hash fields' TTLs for the client database `database`."""
     return DATABASES + database
 
 

@@ -22,7 +22,7 @@ cdef struct Packed:
 
 cdef struct ElementSpan:
     # The offsets and sizes of one element within a packed value.
-    uint32_t at                 # the offset of the element's first byte, where its two sizes begin
+    uint32_t at                 # the offset of the element, which begins with its key size and value size
     uint32_t key_at
     uint32_t key_size
     uint32_t value_size         # the value follows the key

@@ -17,18 +17,19 @@ cdef enum:
 
 cdef struct Slab:
     uint32_t free                   # offset of the first free block, which links to the next; 0 = none
-    uint32_t cut                    # high-water mark: bytes of the slab that were ever allocated
+    uint32_t cut                    # high-water mark: no block has been allocated beyond this many bytes of the slab
     uint32_t used  # blocks in use; if the slab is part of one large block, the number of slabs in that block
-    uint32_t next                   # the index of the next slab in the space's list that this slab is on; 0 = none
+    # The index of the next slab in the same list (`Space.partial_slabs` or `Space.emptied`); 0 = none.
+    uint32_t next
     uint32_t previous
-    uint32_t touched                # no byte beyond this offset is backed by memory
+    uint32_t touched                # at most the first `touched` bytes of the slab are backed by memory
     uint32_t hole_bytes
     # The size class of the slab's blocks; 0 = the slab is free, or part of one large block. An empty slab keeps a nonzero
     # class until its memory is returned to the system.
     uint8_t size
     uint8_t listed
     uint8_t draining                # nothing is allocated from the slab, because compaction is moving its blocks out
-    uint64_t holes[4]               # a bit for each page, set if the page is a hole
+    uint64_t holes[4]               # a bit for each page, set if the page is a hole (was returned to the system)
 
 
 cdef inline uint64_t slab_resident_bytes(const Slab* slab) noexcept nogil:
@@ -42,5 +43,6 @@ cdef inline uint64_t slab_resident_bytes(const Slab* slab) noexcept nogil:
 cdef void slab_return_tail(Slab* slab, char* base, uint32_t number, uint32_t kept_bytes, bint shared) noexcept nogil
 # Returns all pages without a block in use to the system.
 cdef void slab_make_holes(Slab* slab, char* base, uint32_t number, uint32_t block_bytes, bint shared) noexcept nogil
-# Takes pages back into use, from the first hole on, until at least one block can be put on the free list.
+# Takes holes (pages that were returned to the system) back into use, starting with the first, until at least one block
+# can be put on the free list.
 cdef void slab_fill_hole(Slab* slab, char* base, uint32_t number, uint32_t block_bytes) noexcept nogil

@@ -53,7 +53,7 @@ cdef inline uint32_t next_free(char* base, uint32_t offset) noexcept nogil:
 
 
 cdef void return_range(char* base, uint32_t number, uint32_t begin, uint32_t end, bint shared) noexcept nogil:
-    """Return the system pages that lie wholly within the bytes `begin` to `end` of a slab."""
+    """Release the memory of the system pages that lie wholly within the bytes `begin` to `end` of a slab."""
     begin = (begin + system_page_bytes - 1) // system_page_bytes * system_page_bytes
     end = end // system_page_bytes * system_page_bytes
     if begin < end:
@@ -67,7 +67,7 @@ cdef void slab_return_tail(Slab* slab, char* base, uint32_t number, uint32_t kep
 
 
 cdef void add_holes(Slab* slab, char* base, uint32_t number, const uint64_t* needed, bint shared) noexcept nogil:
-    """Turn all pages that are not `needed` into holes.
+    """Release the memory of all pages that are not in the bitmap `needed`, and mark those pages as holes.
 
     Each run of such pages takes one system call, unless all pages of the run are holes already.
     """

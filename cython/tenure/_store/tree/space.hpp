@@ -87,7 +87,7 @@ struct SlabLock {
     uint32_t word;
 
     void lock() noexcept {
-        // acquire: pairs with the store in `unlock`, so the writes made under the lock before are visible
+        // acquire: pairs with the store in `unlock`, so the previous holder's writes are visible
         while (__atomic_exchange_n(&word, 1u, __ATOMIC_ACQUIRE) != 0) sched_yield();
     }
     void unlock() noexcept { __atomic_store_n(&word, 0u, __ATOMIC_RELEASE); }  // release: pairs with the exchange in `lock`
@@ -98,8 +98,8 @@ struct SlabLock {
 inline uint32_t glance(const uint32_t* word) noexcept { return __atomic_load_n(word, __ATOMIC_RELAXED); }
 inline void grow_word(uint32_t* word, uint32_t by) noexcept { __atomic_store_n(word, *word + by, __ATOMIC_RELAXED); }
 
-// Prefetches. g++ assumes that a function which only prefetches has no effect, and removes its calls. The empty `asm`
-// prevents that.
+// Prefetches the cache line at `at`. g++ assumes that a function which only prefetches has no effect, and removes its
+// calls. The empty `asm` prevents that.
 inline void fetch(const void* at) noexcept {
     __builtin_prefetch(at);
     asm volatile("");

@@ -33,7 +33,7 @@ cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
 
 cdef enum:
     EVEN_BYTES = 1024               # up to this size, the size classes are 16 bytes apart
-    SIZES = 137                     # the number of size classes for blocks that share a slab
+    SIZES = 137                     # blocks that share a slab have the size classes 1 to SIZES - 1
     LARGEST_SHARED = (1 << 19) + 16
 
 cdef struct Region:
@@ -53,10 +53,11 @@ cdef struct Space:
     char* base                      # a copy of `region.base`
     Slab* slabs
     Region* region
-    # For each size class, the start of the list of slabs with free blocks. Index 0 starts the list of draining slabs.
+    # For each size class, the first slab in the list of slabs with free blocks. There is no class 0: index 0 lists the
+    # draining slabs, which compaction is emptying.
     uint32_t partial_slabs[SIZES]
     uint32_t emptied                # head of the list of empty slabs, which may be returned to the system or reused
-    uint64_t in_use                 # bytes allocated, with each block rounded up to its real size
+    uint64_t in_use                 # bytes allocated, with each block rounded up as by `space_allocated_bytes`
     uint64_t taken                  # the number of blocks that were ever allocated
     uint64_t given                  # the number of blocks that were ever freed
     uint64_t limit                  # the upper bound on `in_use`, which `space_ready` enforces
@@ -91,10 +92,10 @@ cdef void* space_take(Space* space, uint64_t bytes) noexcept nogil
 cdef void space_give(Space* space, void* block, uint64_t bytes) noexcept nogil
 # Returns the memory of up to `limit` empty slabs to the system. True if there are more.
 cdef bint space_tidy(Space* space, uint32_t limit) noexcept nogil
-# The memory that a block of `bytes` really takes.
+# Returns the memory that a block of `bytes` takes: its size class, or whole pages if it is too large to share a slab.
 cdef uint64_t space_allocated_bytes(uint64_t bytes) noexcept nogil
 
-# ---- for state/compaction.pxd
+# ---- functions that compaction uses (state/compaction.pxd)
 
 # Returns the first slab from `number` on that has free blocks, or 0. Always returns 0 while a sibling space exists, because
 # the search cannot tell the sibling's slabs from this space's.

@@ -125,7 +125,8 @@ cdef inline void unlist_slab(Space* s, uint32_t number) noexcept nogil:
 cdef uint32_t search(Region* r, uint32_t count) noexcept nogil:
     cdef uint32_t first, i = r.search_from, run = 0
     while r.slabs_free >= count and i < r.slabs_cut:
-        # Test `size` first. If a slab has a size class, the space that owns the slab changes `used` without the lock.
+        # Test `size` before `used`, to avoid a data race: if a slab has a size class, the space that owns the slab
+        # changes `used` without the lock.
         run = run + 1 if r.slabs[i].size == 0 and r.slabs[i].used == 0 else 0
         i += 1
         if run == count:
@@ -187,7 +188,7 @@ cdef void end_slab(Space* s, uint32_t number) noexcept nogil:
 
 
 cdef uint32_t take_emptied(Space* s) noexcept nogil:
-    """Take the most recently emptied slab, which may still be in the caches."""
+    """Take the most recently emptied slab, which may still be in the CPU caches."""
     cdef uint32_t number = s.emptied
     s.emptied = s.slabs[number].next
     if s.emptied:
@@ -296,7 +297,7 @@ cdef uint32_t begin_slab(Space* s, uint32_t size) noexcept nogil:
 
 
 cdef void take_memory(Space* s, uint32_t number, uint64_t block_bytes) noexcept nogil:
-    """Count the next block that is cut from a slab as resident, and prefault its memory, `STEP` bytes at a time.
+    """Prefault the memory for a new block at `slab.cut`, `STEP` bytes at a time, and count that memory as resident.
 
     The first `STEP` bytes of a slab are not prefaulted: they are faulted in page by page.
     """
@@ -334,7 +335,7 @@ cdef void* space_take(Space* s, uint64_t bytes) noexcept nogil:
         block_taken(block, block_bytes)
         slab.free = (<uint32_t*>block)[0]
         if slab.free:
-            fetch_to_write(space_at(s.base, slab.free))     # the next allocation writes to this block
+            fetch_to_write(space_at(s.base, slab.free))     # prefetch the slab's next block to be allocated
     else:
         block = s.base + <uint64_t>number * SLAB_BYTES + slab.cut
         if slab.cut + block_bytes > slab.touched:
@@ -424,7 +425,7 @@ cdef Region* region_new(bint shared) noexcept nogil:
 
 cdef void region_free(Region* r) noexcept nogil:
     if r.base != NULL:
-        # Clear AddressSanitizer's marks on free blocks, which would outlive the mapping.
+        # Unpoison the free blocks: AddressSanitizer would keep their addresses poisoned after the mapping is gone.
         block_taken(r.base, <uint64_t>r.slabs_cut * SLAB_BYTES)
         space_unmap(r.base, <uint64_t>r.slabs_count * SLAB_BYTES, r.fd)
     free(r.slabs)
@@ -432,7 +433,7 @@ cdef void region_free(Region* r) noexcept nogil:
 
 
 cdef void space_disown(Space* s) noexcept nogil:
-    # Clear AddressSanitizer's marks on free blocks, which would outlive the mapping.
+    # Unpoison the free blocks: AddressSanitizer would keep their addresses poisoned although the mapping is gone.
     block_taken(s.base, <uint64_t>s.region.slabs_cut * SLAB_BYTES)
     close(s.region.fd)
 

@@ -20,7 +20,7 @@ cdef struct Cursor:
     const char* base
     const Node* nodes[MAX_LEVELS]
     int32_t at[MAX_LEVELS]
-    int32_t depth               # the length of the path in `nodes`; 0: the cursor is past either end
+    int32_t depth               # the length of the path in `nodes`; 0: the cursor has run off either end of the tree
 
 
 cdef int key_compare(Key a, Key b) noexcept nogil      # negative, zero or positive, like memcmp
@@ -28,7 +28,7 @@ cdef int key_compare(Key a, Key b) noexcept nogil      # negative, zero or posit
 cdef inline bint keys_equal(Key a, Key b) noexcept nogil:
     return a.size == b.size and key_compare(a, b) == 0
 
-# ---- reading: any thread
+# ---- functions that read a tree: for any thread
 
 cdef Item* tree_find(const char* base, uint32_t root, Key key) noexcept nogil          # null if the key is absent
 cdef uint64_t tree_count(const char* base, uint32_t root) noexcept nogil
@@ -40,15 +40,16 @@ cdef void cursor_first(Cursor* c, const char* base, uint32_t root) noexcept nogi
 cdef void cursor_last(Cursor* c, const char* base, uint32_t root) noexcept nogil
 cdef void cursor_seek(Cursor* c, const char* base, uint32_t root, Key key) noexcept nogil
 cdef void cursor_select(Cursor* c, const char* base, uint32_t root, uint64_t rank) noexcept nogil
-cdef Item* cursor_item(const Cursor* c) noexcept nogil                                 # null past either end
+# Returns the cursor's item, or null if the cursor has run off either end of the tree.
+cdef Item* cursor_item(const Cursor* c) noexcept nogil
 cdef void cursor_next(Cursor* c) noexcept nogil
 cdef void cursor_back(Cursor* c) noexcept nogil
 
 
 # ---- functions that change a tree: only for the writer's thread
 
-# Inserts an item under its key, and returns the item that it replaces, or null. The caller retires the old item, which may
-# be in another tree as well. `shape` is the tree's Shape (node.pxd), which an empty tree cannot supply.
+# Inserts an item under its key, and returns the item that it replaces, or null. The caller retires the old item, which
+# may be in another tree as well. `shape` is the tree's Shape (node.pxd): an empty tree has no node to read it from.
 cdef Item* tree_put(Versions* v, uint32_t* root, uint32_t shape, Item* item) noexcept nogil
 # Removes a key, and returns its item, or null. The caller retires the item.
 cdef Item* tree_remove(Versions* v, uint32_t* root, Key key) noexcept nogil

@@ -20,7 +20,8 @@ from tenure._store.tree.versions cimport is_fresh, retire_item, retire_node, ver
 
 cdef enum:
     LINE = 64                   # a cache line
-    # how many cache lines of the next node a search prefetches; they hold mostly the node's heads
+    # How many cache lines of the next node a search prefetches. Those lines hold mostly the node's heads: the few bytes
+    # of each key that a search compares first.
     LEAF_LINES = 4
     # At each node, a bulk removal reserves as much memory as changing this many keys needs (`versions_ready`): one
     # share for the node itself, and one for its ancestors.
@@ -64,7 +65,7 @@ cdef inline uint64_t head_behind(Key k, uint32_t skip) noexcept nogil:
 
 
 cdef inline uint64_t head_in(const Node* n, Key k) noexcept nogil:
-    """Return a key's head (`node.pxd`) for node `n`: 8 bytes in an inner node, 4 in a leaf."""
+    """Return a key's head: its first bytes after the prefix of `n` (8 in an inner node, 4 in a leaf), as a number."""
     return head_behind(k, n.skip) if n.level else head_behind(k, n.skip) >> 32
 
 
@@ -134,7 +135,7 @@ cdef inline int32_t below_in_leaf(const char* base, const Node* n, Key k, uint64
 
 
 cdef inline uint64_t difference(const char* one, const char* other, uint32_t at) noexcept nogil:
-    """The bits in which the 8 bytes from `at` on differ."""
+    """Return the XOR of the 8 bytes at offset `at` of `one` and of `other`: 0 if they are equal."""
     cdef uint64_t a, b
     memcpy(&a, one + at, 8)
     memcpy(&b, other + at, 8)
@@ -197,12 +198,14 @@ cdef Item* tree_find(const char* base, uint32_t root, Key key) noexcept nogil:
     cdef Item* item
     if root == 0:
         return NULL
-    # A6 (design 0012): a reader whose pin was revoked may be in freed memory, where nodes may form a cycle. Counting the
-    # levels ends the descent even then.
+    # If a reader's pin was revoked, the nodes may have been freed and reused, and may form a cycle. Counting the levels
+    # ends the descent even then (A6 in design 0012).
     for _ in range(n.level):
         n = step_down(base, n, child_of(base, n, key))
     if key.size < n.skip:
-        return NULL             # the prefix needs no test of its own: the loop below compares whole keys
+        # The key is shorter than the leaf's common prefix. The prefix's bytes need no check, because the loop below
+        # compares whole keys.
+        return NULL
     head = head_in(n, key)
     i = lower_leaf(leaf_heads(n), n.count, <uint32_t>head)
     while i < n.count and leaf_heads(n)[i] == head:
@@ -559,8 +562,8 @@ cdef void add(Versions* v, uint32_t* link, Turn* way, int32_t depth, int32_t at,
         n = node_at(v.base, link[0])
         if n.count < n.capacity:
             insert_at(n, at, head, item, child, child_count)
-            # Other nodes get a longer prefix when they split. A root might never split again, so its prefix is lengthened
-            # here.
+            # A node's common key prefix is normally lengthened when the node splits. The root might never split again,
+            # so its prefix is lengthened here.
             if depth == 0 and n.level:
                 link[0] = space_offset(v.base, tighten(v, n))
             return

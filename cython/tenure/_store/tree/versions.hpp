@@ -23,11 +23,11 @@ constexpr uint64_t NO_VERSION = ~uint64_t{0};
 constexpr uint64_t REVOKED = NO_VERSION - 1;
 
 struct alignas(64) ReaderSlot {
-    // The pinned version: the slot's reader reads no older state. NO_VERSION: the slot is free.
+    // The pinned version: the slot's reader uses this version or a later one. NO_VERSION: the slot is free.
     std::atomic<uint64_t> version{NO_VERSION};
 };
 
-// The pins of one process.
+// The slots in which the reader threads of one process pin the versions that they read.
 struct Slots {
     std::atomic<uint32_t> used{0};  // slots from this index on were never taken
     ReaderSlot readers[READERS];
@@ -35,18 +35,19 @@ struct Slots {
 
 struct alignas(64) Shared {
     std::atomic<uint32_t> published{0};  // offset of the newest Root that readers may see
-    std::atomic<uint64_t> newest{0};     // the version of that Root
-    std::atomic<int64_t> ahead_ns{0};    // the group's time minus the lease clock
+    std::atomic<uint64_t> newest{0};     // the version of the Root at `published`
+    // Add this to the lease clock (this machine's monotonic clock) to get the group's time.
+    std::atomic<int64_t> ahead_ns{0};
     // The published state has everything that was committed before the lease clock showed this time; 0 = unknown.
     std::atomic<int64_t> fresh_ns{0};
     std::atomic<double> slowest_rate{0};  // the lease clock's slowest rate, as a fraction of real time
     Slots slots;                         // the pins of the member's own process
-    // For reads under a grant (a follower's read lease): what the entries that this member has received may change. See
-    // `views/received.pxd`.
+    // The fields below record which keys this member's received log entries may change. Reads under a grant (a
+    // follower's read lease) consult them; see `views/received.pxd`.
     alignas(64) std::atomic<int64_t> received{0};    // the last index of the log
     std::atomic<int64_t> barrier{0};                 // the index of the last entry that must be assumed to change every key
-    std::atomic<int64_t> received_time_ms{0};        // the latest group's time that a received entry records
-    // By the hash of a key: the index of the last entry that names a key with that hash.
+    std::atomic<int64_t> received_time_ms{0};        // the latest reading of the group's clock in any received entry
+    // A table indexed by key hash. Each slot has the index of the last received entry that names a key with that hash.
     alignas(64) std::atomic<int64_t> touched[TOUCHED_SLOTS]{};
 };
 
@@ -61,7 +62,8 @@ inline Shared* shared_begin(void* at) noexcept { return new (at) Shared(); }
 
 struct Gate {
     pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;  // held briefly, to change or read the list of holds
-    // Incremented when a hold begins, and when a hold ends that the writer has already seen. Changed under the mutex.
+    // Tells the writer that its copy of the list of holds is stale. Incremented under the mutex when a hold begins, and
+    // at the end of a hold that the writer has already seen.
     std::atomic<uint32_t> changes{0};
 };
 

@@ -66,7 +66,8 @@ cdef extern from "tenure/_store/tree/versions.hpp" namespace "tenure" nogil:
 cdef struct Hold:
     Root root                   # the state; its trees may be read by any thread until `hold_end`
     BlockQueue[uint64_t] kept   # retired blocks that this state still contains, and that must not be freed yet
-    bint known                  # the writer has seen this hold, and may have given it blocks to keep
+    # the writer has copied this hold to `Versions.seen`, and may have added blocks to `kept`
+    bint known
     bint over
 
 cdef struct Sealed:
@@ -78,18 +79,20 @@ cdef struct Replaced:
     uint64_t version            # the record may be freed once no pin is below this version
 
 cdef struct Mark:
-    # from this version on, no state contains the blocks in `Versions.retired` before `retired_end`
+    # Says when a batch of retired blocks left the head: the blocks in `Versions.retired` before position `retired_end`
+    # are in no state of `version` or later.
     uint64_t version
     uint64_t retired_end
 
 cdef struct ReclamationTask:
     uint64_t retired
-    uint64_t gone               # the first version that does not contain the block
-    # For a rollback: blocks born up to this version are not freed, because the restored head contains them. Otherwise 0.
+    uint64_t gone               # the first version whose state no longer contains the block `retired`
+    # In a rollback, the version being restored: blocks created up to that version are still in use, and are not freed.
+    # Otherwise 0.
     uint64_t spare
 
 cdef struct Versions:
-    Space* space                # other Versions may use the same space
+    Space* space                # the allocator, which other `Versions` structs may share
     char* base                  # the space's first address
     Root head
     uint64_t floor
@@ -99,7 +102,7 @@ cdef struct Versions:
     Vec[Hold*] seen             # the writer's copy of `holds`
     Vec[Hold*] ended            # ended holds, whose kept blocks are still to be freed or passed to older holds
     uint32_t changes            # the value of `gate.changes` when the writer last updated `seen`
-    Vec[Sealed] sealed          # the uncommitted states are those from index `sealed_from` on
+    Vec[Sealed] sealed          # the states from `versions_seal`; those from index `sealed_from` on are uncommitted
     size_t sealed_from
     BlockQueue[uint64_t] retired
     # The total size of all nodes and items that were ever retired one by one, not as part of a whole tree. The blobs and
@@ -110,7 +113,7 @@ cdef struct Versions:
     uint64_t committed          # version of the published root
     uint64_t committed_retired  # `Sealed.retired_end` of the published root
     BlockQueue[Replaced] replaced
-    uint64_t passed             # no pin was below this version when the writer last scanned the readers' slots
+    uint64_t passed             # no reader had pinned a version below this one when the writer last scanned their slots
     uint64_t counted            # the value of `changes_made` at the last commit
     bint failed                 # an allocation that must not fail has failed: the member must stop
     # Null unless other processes read the space. Called after each commit and before anything is freed. Returns the oldest
@@ -127,7 +130,7 @@ cdef struct Savepoint:
 cdef Versions* versions_new(Space* space) noexcept nogil       # publishes an empty state; null without memory
 cdef void versions_free(Versions* v) noexcept nogil            # call once there are no readers; does not free the space
 
-# ---- the writer
+# ---- functions only for the writer's thread
 
 # Whether there is enough memory for a change that allocates `bytes` and touches `steps` keys. If so, the change cannot
 # fail.
@@ -138,8 +141,8 @@ cdef inline bint is_fresh(const Versions* v, uint64_t birth) noexcept nogil:
 # the previous commit.
 cdef inline uint64_t changes_made(const Versions* v) noexcept nogil:
     return v.space.taken + v.retired.end
-# These retire a node, an item or a whole tree that has left the head. With `inside`, an item's collection is retired along
-# with the item.
+# These retire a node, an item or a whole tree that the writer has removed from the head: it is freed once no reader can
+# reach it. With `inside`, an item's collection is retired along with the item.
 cdef void retire_node(Versions* v, Node* node) noexcept nogil
 cdef void retire_item(Versions* v, Item* item, bint inside) noexcept nogil
 cdef void retire_tree(Versions* v, uint32_t root) noexcept nogil
@@ -149,16 +152,17 @@ cdef void versions_note_copy(Versions* v, Item* copy) noexcept nogil
 # `versions_save` takes a savepoint of the head, and `versions_return` rolls the head back to it.
 cdef void versions_save(Versions* v, Savepoint* into) noexcept nogil
 cdef void versions_return(Versions* v, const Savepoint* to) noexcept nogil
-# Seals the head as the state after entry `index`. Without memory, returns False and changes nothing.
+# Records the head as the state after log entry `index`, for a later commit or rollback. Without memory, returns False
+# and changes nothing.
 cdef bint versions_seal(Versions* v, uint64_t index) noexcept nogil
 # Commits the states that were sealed up to entry `index`, and publishes the newest to readers. False if there is none.
 cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil
-# Rolls the sealed states and the head back to entry `index`.
+# Discards the uncommitted states after log entry `index`, and rolls the head back to the newest remaining state.
 cdef void versions_forget(Versions* v, uint64_t index) noexcept nogil
 # Frees up to `limit` nodes and items that no reader can reach. Returns True if more are left to free.
 cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil
 
-# ---- readers, any thread
+# ---- functions for readers, on any thread
 
 # Pins the newest version in a free slot, and returns the slot's number. Load `published` afterwards, with seq_cst.
 cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil
@@ -169,8 +173,8 @@ cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil
 # Pins and returns the published state. It stays readable until versions_unpin is called with `slot`.
 cdef const Root* versions_pin(Versions* v, int32_t* slot) noexcept nogil
 cdef void versions_unpin(Versions* v, int32_t slot) noexcept nogil
-# Begins a hold on `root`. The caller must have pinned the root, or be the writer and have just published it. Returns null
-# without memory.
+# Begins a hold, which keeps the state `root` readable until `hold_end`. The caller must have pinned the root, or be the
+# writer and have just published it. Returns null without memory.
 cdef Hold* versions_hold(Versions* v, const Root* root) noexcept nogil
 cdef void hold_end(Versions* v, Hold* hold) noexcept nogil      # the caller must not use `hold` afterwards
 

@@ -46,10 +46,12 @@ cdef enum Kind:
     ITEM = 1
     ITEM_INSIDE = 2             # an item together with the trees of its collection
     TREE = 3
-    COPY = 4                    # not retired: a copied item that keeps an older birth (`versions_note_copy`)
+    # Not a retired block: a relocated copy of an item, listed so that a rollback can free it although it has the
+    # original's older `birth` (`versions_note_copy`).
+    COPY = 4
 
 cdef enum:
-    FREED_BESIDES = 64          # a commit may free this many blocks more than it has allocated and retired
+    FREED_BESIDES = 64          # a commit may free as many blocks as it has allocated and retired, plus this many
     # the most blocks that changing one key retires: a path of 24 nodes, each copied, split and joined
     RETIRED_PER_STEP = 160
     STEP_BYTES = 1 << 18        # the most bytes that changing one key allocates, besides the item itself
@@ -88,7 +90,7 @@ cdef void reclaim_later(Versions* v, uint64_t retired, uint64_t gone, uint64_t s
     task.gone = gone
     task.spare = spare
     if not v.tasks.push(task):
-        v.failed = True         # the block is never freed, which cannot harm a reader
+        v.failed = True         # out of memory: the block is leaked, which cannot harm a reader
 
 
 cdef void reclaim_inside_later(Versions* v, const Item* item, uint64_t gone, uint64_t spare) noexcept nogil:
@@ -140,7 +142,7 @@ cdef void dispose(Versions* v, uint64_t retired, uint64_t gone, uint64_t spare) 
     cdef void* at = space_at(v.base, <uint32_t>retired)
     cdef Hold* keeper
     if at == v.base or kind == COPY:
-        return                  # an empty tree, or the record of a copy, which only rollbacks use
+        return                  # nothing to free: an empty tree, or a COPY entry, which only `go_back` uses
     birth = (<uint64_t*>at)[0]
     if birth <= spare:
         return
@@ -182,12 +184,13 @@ cdef void note_holds(Versions* v) noexcept nogil:
     """
     cdef Hold* hold
     cdef size_t i, left = 0
-    # acquire: pairs with `gate_changed`. The caller has read the slots first, so this load sees any hold that a reader
-    # began before unpinning.
+    # acquire: pairs with `gate_changed`. The caller has already scanned the readers' pin slots, so this load sees any
+    # hold that a reader began before unpinning.
     if v.gate.changes.load(memory_order_acquire) == v.changes:
         return
     gate_enter(v.gate)
-    v.changes = v.gate.changes.load(memory_order_relaxed)       # relaxed: the counter changes only under the gate
+    # relaxed: the counter changes only under the gate's mutex
+    v.changes = v.gate.changes.load(memory_order_relaxed)
     if v.seen.reserve(v.holds.size) and v.ended.reserve(v.ended.size + v.holds.size):
         v.seen.clear()
         for i in range(v.holds.size):
@@ -216,11 +219,12 @@ cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil:
 
 
 cdef void scan_readers(Versions* v) noexcept nogil:
-    """Update `passed` and `seen` from the current pins and holds.
+    """Update `passed` (a lower bound on the pinned versions) and `seen` (the writer's copy of the holds).
 
-    The slots must be read before the holds, because a reader begins its hold before it unpins.
+    The pins must be read before the holds, because a reader begins its hold before it unpins.
     """
-    # The bound is `committed + 1`, so that all formerly published roots can be freed if nothing is pinned.
+    # If nothing is pinned, `passed` becomes `committed + 1`, which lets `free_replaced` free all formerly published
+    # roots.
     v.passed = min(v.committed + 1, slots_oldest(&v.shared.slots))
     if v.pinned_elsewhere != NULL:
         v.passed = min(v.passed, v.pinned_elsewhere(v.exporter))
@@ -230,7 +234,7 @@ cdef void scan_readers(Versions* v) noexcept nogil:
 cdef inline bint first_mark_has_passed(const Versions* v) noexcept nogil:
     """Whether no pinned reader can reach the oldest batch of retired blocks, which ends at the first of `marks`.
 
-    A new reader pins the committed version, so the marks of later versions must wait.
+    A batch that an uncommitted version retired must wait, because a new reader would pin the committed version.
     """
     return not v.marks.empty() and v.marks[v.marks.first].version <= min(v.passed, v.committed)
 
@@ -243,7 +247,8 @@ cdef uint64_t free_retired(Versions* v, uint64_t limit) noexcept nogil:
             v.marks.drop_first()
             continue
         if v.retired.first + 12 < v.retired.end:
-            # Prefetch: a descheduled reader delays the freeing of many blocks, until they have left the CPU caches.
+            # Prefetch a block that is freed soon. If a reader was descheduled during its pin, many blocks have waited
+            # so long that they have left the CPU caches.
             fetch_to_write(space_at(v.base, <uint32_t>v.retired[v.retired.first + 12]))
         retired = v.retired[v.retired.first]
         v.retired.drop_first()
@@ -306,7 +311,7 @@ cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil:
     if not v.marks.empty() or not v.replaced.empty() or v.gate.changes.load(memory_order_relaxed) != v.changes:
         scan_readers(v)
     elif v.tasks.size == 0 and v.ended.size == 0 and v.space.emptied == 0:
-        return False            # the usual case, since the main loop calls this in every pass
+        return False            # nothing to free: the usual case, since the main loop calls this in every pass
     free_some(v, limit)
     return space_tidy(v.space, EMPTIED_AT_ONCE) or anything_to_free(v)
 
@@ -372,9 +377,9 @@ cdef void go_back(Versions* v, const Root* to, uint64_t retired_to) noexcept nog
     cdef int32_t d
     cdef uint64_t i
     for i in range(retired_to, v.retired.end):
-        # A relocated item has kept its old `birth`. Give the copy the head's version, so that it is freed below. With
-        # its old `birth`, `retire_item` cannot have freed the copy yet. The copy was never published, so no reader sees
-        # the change.
+        # A COPY entry names a relocated item, which has kept the original's `birth`. The code below frees only blocks
+        # born after `to`, so give the copy the head's version. That write is safe: `retire_item` cannot have freed a
+        # copy with so old a `birth`, and no reader sees the copy, which was never published.
         if v.retired[i] >> 32 == COPY:
             (<Item*>space_at(v.base, <uint32_t>v.retired[i])).birth = v.head.version
     for d in range(KEYSPACES):
@@ -440,7 +445,7 @@ cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
     cdef Replaced replaced
     while v.sealed_from < v.sealed.size and v.sealed.data[v.sealed_from].record.index <= index:
         if record != NULL:
-            # a later state of this commit replaces this root before any reader saw it
+            # Only the last state of this commit is published, so no reader ever sees this earlier root.
             space_give(v.space, record, sizeof(Root))
         record = v.sealed.data[v.sealed_from].record
         v.committed_retired = v.sealed.data[v.sealed_from].retired_end
@@ -457,11 +462,12 @@ cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
     # release: pairs with the readers' loads of `published` and `newest`, so a reader that loads either sees the whole state
     v.shared.published.store(space_offset(v.base, record), memory_order_release)
     v.shared.newest.store(record.version, memory_order_release)
-    # Orders the stores above before the scan of the slots, and pairs with the swap in take_free_slot. A reader that the
-    # scan misses will find this root, or a later one.
+    # Orders the stores above before `scan_readers` reads the pin slots, and pairs with the compare-and-swap in
+    # `take_free_slot`. A reader that the scan misses will find this root, or a later one.
     fence_all()
     replaced.record = before
-    # A loaded snapshot may have the version of the root that it replaces, and pins of that version still read the old record.
+    # Keep the old root while any reader pins its version. `record.version` alone would not ensure that: a loaded
+    # snapshot may have the same version as the root that it replaces.
     replaced.version = max(record.version, (<const Root*>space_at(v.base, before)).version + 1)
     if not v.replaced.push(replaced):
         v.failed = True
@@ -587,7 +593,8 @@ cdef void free_blocks(Versions* v) noexcept nogil:
     gate_changed(v.gate)
     note_holds(v)
     while v.ended.size:
-        # go on after a failed allocation, so that only the blocks that could not be queued are leaked
+        # `free_kept` stops after a failed allocation. Clear the flag and go on, so that only the blocks that could not
+        # be queued are leaked.
         v.failed = False
         free_kept(v, NO_VERSION)
     while not v.retired.empty():
@@ -611,7 +618,8 @@ cdef void versions_free(Versions* v) noexcept nogil:
     if v.pinned_elsewhere == NULL:
         free_blocks(v)
     else:
-        # A8 (design 0012): other processes may still read. The kernel frees the memory with its last mapping.
+        # Free no blocks, because other processes may still read them (A8 in design 0012). The kernel frees the memory
+        # when the last process unmaps it.
         discard_holds(&v.holds)
         discard_holds(&v.ended)
     v.replaced.release()

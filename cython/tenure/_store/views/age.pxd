@@ -19,7 +19,10 @@ cdef inline double at_most_s(const Shared* shared, int64_t measured_ns) noexcept
 
 
 cdef inline double age_s(const Shared* shared) noexcept nogil:
-    """How many seconds a state that is pinned after this call can be behind the group; infinite if that is unknown."""
+    """Return the most seconds by which the published state can lag behind the group; infinite if that is unknown.
+
+    The bound applies to a state that the caller pins after this call.
+    """
     # acquire: pairs with the store in `machine_fresh`, so the state published before that store is visible
     cdef int64_t fresh_ns = shared.fresh_ns.load(memory_order_acquire)
     cdef int64_t now_ns = clock_now_ns()

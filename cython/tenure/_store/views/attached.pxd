@@ -33,7 +33,7 @@ cdef inline int64_t reader_fence(Reader reader) noexcept:
     if not is_ours(reader):
         return -1
     word = lease_load(&reader.words.lease)
-    # A1: a dead member's lease may still look valid
+    # Check `is_alive` too: a dead member's lease may still look valid (A1 in design 0012).
     if not lease_covers(word, clock_now_ns()) or not is_alive(reader.words):
         return -1
     # acquire: pairs with `publish_applied` (_host/exporter.pyx), so the applied state is visible
@@ -46,4 +46,5 @@ cdef inline Cover reader_cover(Reader reader) noexcept:
     if not is_ours(reader):
         return Cover(-1, 0)
     cover = cover_of(&reader.words.lease, &reader.words.grant, &reader.words.applied, &reader.shared.received)
-    return cover if is_alive(reader.words) else Cover(-1, 0)    # A1: a dead member's lease may still look valid
+    # A dead member's lease may still look valid (A1 in design 0012).
+    return cover if is_alive(reader.words) else Cover(-1, 0)

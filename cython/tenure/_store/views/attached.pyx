@@ -35,7 +35,9 @@ from tenure._store.views.held_state import Snapshot
 from tenure.errors import Overloaded
 
 cdef enum:
-    SLICE_NS = 100000000        # the longest single sleep: a member that dies wakes no waiter, so waiters poll (A12)
+    # The longest single sleep. A member that dies wakes no waiter, so waiters poll its liveness at this interval
+    # (A12 in design 0012).
+    SLICE_NS = 100000000
 
 # A reader must have the member's memory layout (A10 in design 0012). The handshake compares the versions of tenure, and
 # this checksum tells apart builds of one version for different ABIs.
@@ -65,18 +67,18 @@ cdef bint sleep_until_applied(Reader reader, uint64_t index, int64_t deadline_ns
             with nogil:
                 round_sleep(reader.words, round, min(left_ns, <int64_t>SLICE_NS))
             PyErr_CheckSignals()
-            view_check(reader, 0)       # a signal handler may have forked
+            view_check(reader, 0)       # raises if a signal handler has forked and this is the child
     finally:
         if is_ours(reader):
             reader.page.sleepers.fetch_sub(1, memory_order_seq_cst)
 
 
 cdef void write_cell(Reader reader, uint32_t cell, uint64_t content) noexcept:
-    # release: the reads under a hold happen before the member sees the cell free
+    # release: when a hold ends, its reads of the state finish before the member sees that the cell is free
     reader.page.cells[cell].store(content, memory_order_release)
     reader.page.cells_used.store(<uint32_t>reader.cell_users.size, memory_order_release)
-    # seq_cst: the reader checks its pin next, and the member loads this counter after it has revoked a pin. So either the
-    # reader sees the revocation, or the member sees the hold.
+    # seq_cst: after beginning a hold, `view_hold` checks whether its pin was revoked. The member loads this counter
+    # after it has revoked a pin. So either the reader sees the revocation, or the member sees the hold.
     reader.page.cells_changes.fetch_add(1, memory_order_seq_cst)
 
 
@@ -94,7 +96,7 @@ cdef int64_t free_cell(Reader reader) except -1:
 
 @cython.final
 cdef class Reader(View):
-    """The store of a member on this machine."""
+    """A read-only view of the store of a member that runs in another process on this machine."""
 
     def __cinit__(self, int store_fd, int slots_fd, int64_t asked_ns):
         """
@@ -103,7 +105,7 @@ cdef class Reader(View):
             asked_ns: a reading of the lease clock from before the member was asked for the two files.
 
         Raises:
-            Incompatible: the member is of another build, or has another clock (A10).
+            Incompatible: the member is of another build, or has another clock (A10 in design 0012).
             OSError: the files cannot be mapped, for example under a limit on address space.
         """
         if int.from_bytes(os.pread(slots_fd, 8, 0), sys.byteorder) != LAYOUT:
@@ -111,7 +113,8 @@ cdef class Reader(View):
         self.page = slot_page_map(slots_fd)
         if self.page == NULL:
             PyErr_SetFromErrno(OSError)
-        # Compare the time namespaces' offsets too: the clock readings alone would miss a shift shorter than the handshake.
+        # Both processes must have the same clock, so the member's reading must lie between two readings of this
+        # process. That test would miss a shift shorter than the handshake, so compare the time namespaces' offsets too.
         if not asked_ns <= self.page.clock_ns <= clock_now_ns() or self.page.clock_offset_ns != clock_offset_ns():
             raise Incompatible("the member runs in a time namespace with another clock")
         self.base = store_map(store_fd, min(<size_t>os.fstat(store_fd).st_size, READABLE_BYTES))
@@ -149,7 +152,7 @@ cdef class Reader(View):
             self.cell_users.data[held.cell] -= 1
             if self.cell_users.data[held.cell] == 0:
                 self.free_cells.push(held.cell)                 # cannot fail: `free_cell` reserved the capacity
-                # All cells are free. Reset their count, so that the member has none to scan.
+                # If all cells are now free, reset their count, so that the member has none to scan.
                 if self.free_cells.size == self.cell_users.size:
                     self.free_cells.clear()
                     self.cell_users.clear()
@@ -161,15 +164,15 @@ cdef class Reader(View):
         filter_sleep(self.prefix_filter, round, min(deadline_ns, clock_monotonic_ns() + <int64_t>SLICE_NS))
         return True
 
-    @cython.annotation_typing(False)    # else Cython checks the type of the result it has just built
+    @cython.annotation_typing(False)    # avoids a needless run-time check of the result against the annotation
     def try_lease_read(self) -> int | None:
         """The applied index if the member lives and its lease covers this instant, else None. Never blocks."""
         cdef int64_t index = reader_fence(self)
         return None if index < 0 else index
 
-    @cython.annotation_typing(False)    # else Cython checks the type of the result it has just built
+    @cython.annotation_typing(False)    # avoids a needless run-time check of the result against the annotation
     def try_local_read(self) -> int | None:
-        """Like `try_lease_read`, but also accepts a grant if the member has applied every entry that it has received."""
+        """Like `try_lease_read`, but a follower's lease (grant) counts too, if all received entries are applied."""
         cdef Cover cover = reader_cover(self)
         return cover.applied if is_whole(cover) else None
 
@@ -180,7 +183,7 @@ cdef class Reader(View):
 
     @property
     def applied_index(self) -> int:
-        """The greatest index whose effects are visible."""
+        """The index of the last log entry whose changes are visible to this reader."""
         view_check(self, 0)
         # acquire: pairs with `publish_applied` (_host/exporter.pyx), so the applied state is visible
         return self.words.applied.load(memory_order_acquire)

@@ -27,7 +27,7 @@ from tenure._store.views.reading cimport (
 
 cdef enum:
     PAGE_BYTES = 1 << 18
-    LOOKED_AT = 10000           # the most keys that one page examines
+    LOOKED_AT = 10000           # the most keys that one call of `Snapshot.page` examines
     ELEMENTS_DESCRIBED = 10
 
 
@@ -96,7 +96,8 @@ cdef class Snapshot:
     def is_settled(self, uint32_t database=0, bytes first not None=b"", bytes end=None) -> bool:
         """Whether no key with first <= key < end has an unconfirmed expiry.
 
-        Such a key has expired by this machine's clock, but not by the state's own time.
+        An expiry is unconfirmed if it has passed by this machine's clock (`now_ms`), but not by the time recorded in
+        this state (`time_ms`).
         """
         cdef int64_t now_ms = group_time_ms(self.view.shared)
         cdef Key lower, upper, key
@@ -113,7 +114,7 @@ cdef class Snapshot:
         return True
 
     cdef const Item* first_unexpired(self, Cursor* c, uint32_t database) except? NULL:
-        """The first key whose expiry is after the state's own time, in the order of expiries."""
+        """Move `c` to the key with the earliest expiry after this state's `time_ms`. Returns its item, or null."""
         cdef const Root* root = self.root(database)
         cdef uint64_t front = swapped64(root.time_ms + 1)
         cursor_seek(c, self.base, root.databases[database].ends, Key(<const char*>&front, FRONT_BYTES))
@@ -188,7 +189,8 @@ cdef class Snapshot:
                 cursor_back(&c)
             else:
                 cursor_next(&c)
-        # `end` is exclusive, so a backward scan returns the smallest possible key above the next key to read
+        # `key` is the first key of the next page. Going backwards, the caller passes the result as `end`, which is
+        # exclusive. So append a zero byte, which gives the smallest possible key above `key`.
         return found, PyBytes_FromStringAndSize(key.bytes, key.size) + (b"\0" if backwards else b"")
 
     def describe(self, bytes first not None, bytes end, uint64_t skip, uint32_t most, uint32_t max_bytes, uint32_t database=0):
@@ -197,7 +199,7 @@ cdef class Snapshot:
         Returns:
             A dict for each key that has not expired by this machine's clock: `key`, `key_size`, `type`, `ttl_ms`, `size`
             (bytes of a string, elements of a collection) and `value` (a string, or the first elements as pairs of key and
-            value). All bytes are cut to `max_bytes`.
+            value). Each key and value is truncated to `max_bytes`.
         """
         cdef uint32_t tree = self.root(database).databases[database].keys
         cdef uint64_t _number, count = self.count(first, end, database)

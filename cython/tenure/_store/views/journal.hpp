@@ -19,13 +19,15 @@ constexpr int JOURNAL_LANDMARKS = 256;
 
 struct Journal {
     std::atomic<uint32_t> holders{1};
-    alignas(64) std::atomic<uint64_t> oldest;   // position of the oldest record, in words since the beginning
+    alignas(64) std::atomic<uint64_t> oldest;   // position of the oldest record, in words since the journal's creation
     std::atomic<uint64_t> newest;
     std::atomic<uint64_t> recorded;             // the store's version after the newest record
-    // The last announced version. If it is above `recorded`, the writes in between concern no watcher.
+    // The version up to which the journal is complete, set by `journal_announce`. If it is above `recorded`, the writes
+    // in between were left out because they concern no watcher.
     std::atomic<uint64_t> version;
-    bool filters;                               // writer only: whether writes that cannot be watched are left out
-    uint64_t examined;                          // writer only: `newest` at the last announcement
+    // writer only: whether to omit the writes that cannot be watched (only strings of database 0 can be)
+    bool filters;
+    uint64_t examined;                          // writer only: the value of `newest` at the last `journal_announce`
     // The bytes from this struct to the ring. A pointer would be wrong in another process that maps the journal.
     uintptr_t distance;
     uint64_t mask;
@@ -67,7 +69,8 @@ inline void journal_unmake(Journal* j) noexcept {
     delete j;
 }
 
-// relaxed: the release store of `newest` publishes the words, and `oldest` tells a reader when they were overwritten
+// Reads one word of the ring. Relaxed is enough: the release store of `newest` publishes the words, and a reader checks
+// `oldest` afterwards to learn whether they were overwritten.
 inline uint64_t journal_word(const Journal* j, uint64_t at) noexcept {
     return j->words()[at & j->mask].load(std::memory_order_relaxed);
 }

@@ -60,22 +60,24 @@ cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil
 cdef void journal_retain(Journal* j) noexcept nogil
 cdef void journal_release(Journal* j) noexcept nogil   # the last release frees the journal; `j` may be null
 
-# ---- the thread that applies
+# ---- functions only for the thread that applies log entries
 
-# Appends an entry that leads from version `before` to version `behind`. Readers can see the record at once. Sleeping
-# readers are woken only by the next `journal_announce`, which takes the newest version.
+# Appends an entry that takes the store from version `before` to version `behind`. Readers can see the record at once.
+# Sleeping readers are woken only by the next `journal_announce`, whose argument is the store's newest version.
 cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil
 cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil
-# Wakes the process that owns the filter `f`, if that process must read the announced records from position `at` on.
-# `journal_announce` calls this function for the member's own process.
+# Wakes the process that owns the filter `f`, if the announced records from position `at` on may change a key that it
+# watches, or if its watchers must catch up with the ring (see PART_WORDS in journal.pyx). `journal_announce` calls this
+# function for the member's own process.
 cdef void journal_notify(const Journal* j, uint64_t at, PrefixFilter* f) noexcept nogil
 # Drops all records, and continues after `version`. Call it when the state was replaced, since earlier records do not lead
 # to the new state.
 cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil
 
-# ---- any thread
+# ---- functions for readers, on any thread
 
 # Reads the record at position `at`. With `head`, reads only its versions and size, without the entry.
 cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil
-# Skips most of the records from position `at` on that end before `version`, without reading each. Returns the new position.
+# Speeds up the search for `version`: starting at position `at`, jumps over most of the records that end before that
+# version, without reading each. Returns the new position.
 cdef uint64_t journal_skip(const Journal* j, uint64_t at, uint64_t version) noexcept nogil

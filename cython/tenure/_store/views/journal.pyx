@@ -42,7 +42,8 @@ cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil:
         j.version.store(version, memory_order_relaxed)  # relaxed: no other thread has the journal yet
         j.recorded.store(version, memory_order_relaxed)
     if memory != NULL:
-        journal_retain(j)                               # an extra reference, so the caller's memory is never freed here
+        # An extra reference that is never released, so that `journal_release` never frees the caller's memory.
+        journal_retain(j)
     return j
 
 
@@ -61,7 +62,8 @@ cdef inline uint64_t words_of(uint64_t size) noexcept nogil:
 
 
 cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil:
-    j.version.store(version, memory_order_seq_cst)      # seq_cst: ordered before the filter is read; see prefix_filter.hpp
+    # seq_cst: this store must precede the reads of the prefix filter in `journal_notify`; see prefix_filter.hpp.
+    j.version.store(version, memory_order_seq_cst)
     journal_notify(j, j.examined, j.prefix_filter())
     j.examined = j.newest.load(memory_order_relaxed)    # relaxed: only this thread stores `newest`
 
@@ -77,7 +79,8 @@ cdef bint must_be_read(const Journal* j, uint64_t at, const PrefixFilter* f) noe
     cdef const char* entry
     if at // PART_WORDS != newest // PART_WORDS or at < j.oldest.load(memory_order_relaxed):
         return True
-    while at < newest:          # these records lie in one block of PART_WORDS, so none wraps around the ring
+    # After the test above, these records lie in one aligned section of PART_WORDS words, so none wraps around the ring.
+    while at < newest:
         size, entry = journal_word(j, at + 2), journal_in_place(j, at + HEAD_WORDS)
         if entry[0] == EFFECTS:
             if effects_match(entry + 1, entry + size, f):
@@ -89,7 +92,8 @@ cdef bint must_be_read(const Journal* j, uint64_t at, const PrefixFilter* f) noe
 
 
 cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil:
-    # relaxed: only this thread stores `newest`. One word is skipped, so that a reader at the former end gets JOURNAL_GONE.
+    # Advance `newest` by one word, so that even a reader that had read every record gets JOURNAL_GONE. The load is
+    # relaxed, because only this thread stores `newest`.
     cdef uint64_t newest = j.newest.load(memory_order_relaxed) + 1
     journal_give_up_until(j, newest)
     j.newest.store(newest, memory_order_release)        # release: a reader that sees this position sees the new `oldest`
@@ -140,7 +144,8 @@ cdef inline void add_writes(Journal* j, uint64_t before, uint64_t behind, const 
 cdef bint add_in_parts(Journal* j, uint64_t version, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
     """Add an oversized entry as one record for each atomic write, with a summary for a write that does not fit.
 
-    So a small write is not lost for sharing its entry with a large one. Returns False if a write could not be recorded.
+    Splitting lets watchers see a small write that shares its entry with a large one. Returns False if a write could not
+    be recorded.
     """
     cdef char* part = <char*>malloc(8 * LARGEST_WORDS + SUMMARY_BYTES)
     cdef const char* at = entry + 1
@@ -177,7 +182,8 @@ cdef void add_record(
     journal_set_word(j, at, before)
     journal_set_word(j, at + 1, behind)
     journal_set_word(j, at + 2, size)
-    # relaxed: a reader checks a landmark against `newest`, like any other position
+    # Note this record as a starting point for `journal_skip`. Relaxed is enough: a reader checks a landmark against
+    # `newest`, like any other position.
     j.landmarks[at % JOURNAL_WORDS * JOURNAL_LANDMARKS // JOURNAL_WORDS].store(at, memory_order_relaxed)
     at += HEAD_WORDS
     for i in range(size // 8):

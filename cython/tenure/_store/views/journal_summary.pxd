@@ -13,7 +13,7 @@ from tenure._store.tree.node cimport Key
 from tenure._store.views.prefix_filter cimport PrefixFilter
 
 cdef enum:
-    SUMMARY = 0x80              # the first byte of a summary, where an entry has its format byte
+    SUMMARY = 0x80              # the first byte of a summary, which tells it apart from a recorded log entry
     SUMMARY_BYTES = 1 << 18
 
 # Returns the size of the effects of the atomic write that begins at `at`, or 0 if the effects are damaged.

@@ -16,9 +16,9 @@ from tenure._store.tree.tree cimport key_compare
 from tenure._store.views.prefix_filter cimport filter_matches
 
 cdef enum:
-    LONGEST = 127               # the most bytes kept of a key, so that its length takes one byte
-    # The number of slots in `Writer.recent`. Keys that are cut to one byte never share a slot, so a summary of such keys
-    # has no duplicates and always fits.
+    LONGEST = 127               # a summary truncates keys to at most this many bytes, so that a length fits in one byte
+    # The number of slots in `Writer.recent`. As a last resort, `summarise` truncates keys to one byte. Different
+    # one-byte keys never share a slot, so that summary has no duplicates and always fits into SUMMARY_BYTES.
     RECENT = 256
 
 cdef struct Writer:
@@ -123,7 +123,8 @@ cdef bint summary_touches(const char* summary, uint64_t size, Key first, Key end
     cdef Reader r = Reader(summary + 2, summary + size, False)
     cdef uint32_t length = <uint8_t>summary[1]
     cdef Key key
-    first.size = min(first.size, length)        # cut the bound too: a cut key stands for all keys that begin with it
+    # Truncate the lower bound like the summary's keys: a truncated key stands for all keys that begin with it.
+    first.size = min(first.size, length)
     while r.at < r.end:
         key = take_bytes(&r)
         if r.bad or (key_compare(key, first) >= 0 and (end.bytes == NULL or key_compare(key, end) < 0)):

@@ -18,8 +18,8 @@
 namespace tenure {
 
 constexpr uint32_t HOLD_CELLS = 1 << 16;
-// A6: a reader whose pin was revoked may find any offset (up to 64 GiB) and any size (up to 4 GiB) in freed memory. So the
-// whole range must be readable.
+// The size of an attached process's mapping of the store. A reader whose pin was revoked may find any offset (up to
+// 64 GiB) and any size (up to 4 GiB) in freed memory. So the whole range must be readable (A6 in design 0012).
 constexpr size_t READABLE_BYTES = size_t{72} << 30;
 
 // The member's lease, applied index and liveness, in the store's memory. The member's loop writes, attached processes read.
@@ -30,7 +30,8 @@ struct Words {
     LeaseWord grant;
     alignas(64) std::atomic<int64_t> applied;
     alignas(64) std::atomic<uint32_t> round;    // a futex for waiting readers; incremented after `applied` advances
-    alignas(64) std::atomic<uint32_t> alive;    // A1: a robust futex, which the kernel marks when the loop's thread dies
+    // A robust futex, which the kernel marks when the member's loop thread dies (A1 in design 0012).
+    alignas(64) std::atomic<uint32_t> alive;
     // The kernel walks this robust list when the loop's thread dies. The list is in shared memory, because the OOM
     // reaper may free the process's private memory before that walk.
     robust_list_head robust_head;
@@ -45,13 +46,15 @@ struct SlotPage {
     int64_t clock_ns;                           // the member's lease clock (_core/clock.hpp) when it admitted the process
     int64_t clock_offset_ns;
     uint32_t shared_offset, words_offset, journal_offset;
-    alignas(64) std::atomic<uint32_t> sleepers;  // threads that wait on `Words::round`
+    alignas(64) std::atomic<uint32_t> sleepers;  // the number of threads that wait on `Words::round`
     std::atomic<uint32_t> cells_used;           // cells from this index on are free
     std::atomic<uint64_t> cells_changes;
     Slots slots;
     ReadLog reads;
     PrefixFilter prefix_filter;
-    std::atomic<uint64_t> cells[HOLD_CELLS];    // a held version plus 1; 0 = free, so that unused cells take no memory
+    // Each cell has a version that the process holds, plus 1. A free cell is 0, so cells that were never used lie in
+    // untouched pages, which take no memory.
+    std::atomic<uint64_t> cells[HOLD_CELLS];
 };
 
 inline Words* words_begin(void* at) noexcept {
@@ -87,7 +90,8 @@ inline void round_sleep(const Words* words, uint32_t round, int64_t limit_ns) no
     syscall(SYS_futex, &words->round, FUTEX_WAIT, round, &limit, nullptr, 0);
 }
 
-// The functions below return null or -1 and set errno when they fail. A forked child inherits none of the mappings (A2).
+// The functions below return null or -1 and set errno when they fail. A forked child inherits none of the mappings that
+// they create (A2 in design 0012).
 
 inline void* keep_from_children(void* at, size_t bytes) noexcept {
     if (at == MAP_FAILED) return nullptr;
@@ -101,7 +105,7 @@ inline SlotPage* slot_page_map(int fd) noexcept {
     return static_cast<SlotPage*>(keep_from_children(at, sizeof(SlotPage)));
 }
 
-// Maps READABLE_BYTES: the file, followed by zeros.
+// Maps the store's file read-only, followed by zeros up to a total of READABLE_BYTES.
 inline char* store_map(int fd, size_t bytes) noexcept {
     void* at = mmap(nullptr, READABLE_BYTES, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     if (at == MAP_FAILED) return nullptr;
@@ -109,13 +113,14 @@ inline char* store_map(int fd, size_t bytes) noexcept {
         munmap(at, READABLE_BYTES);
         return nullptr;
     }
-    madvise(at, READABLE_BYTES, MADV_DONTDUMP);  // a core dump would fill every hole of the file with memory
+    madvise(at, READABLE_BYTES, MADV_DONTDUMP);  // a core dump would allocate every untouched page of the sparse file
     return static_cast<char*>(keep_from_children(at, READABLE_BYTES));
 }
 
 inline int slot_file_new() noexcept { return memfd_create("tenure-slots", MFD_CLOEXEC | MFD_ALLOW_SEALING); }
 
-// Seals only the file's size. A9: a seal against writing would also keep the member from releasing memory.
+// Seals only the file's size. A seal against writing would also keep the member from returning memory to the system (A9
+// in design 0012).
 inline int seal_size(int fd) noexcept { return fcntl(fd, F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL); }
 
 }  // namespace tenure

@@ -22,11 +22,11 @@ constexpr int FILTER_HASHES = 3;
 constexpr uint64_t FILTER_SEED = 0xcbf29ce484222325;
 
 struct PrefixFilter {
-    std::atomic<uint32_t> round;                // a futex that is incremented after a match
+    std::atomic<uint32_t> round;                // the futex that watchers sleep on; incremented after a key matches
     std::atomic<uint32_t> sleepers;
     std::atomic<uint64_t> prefixes;             // the number of prefixes in the filter
     std::atomic<uint64_t> lengths;              // bit n: a prefix of n bytes was added at some time
-    std::atomic<uint8_t> counters[1 << 16];     // a counter that has reached its maximum stays there
+    std::atomic<uint8_t> counters[1 << 16];     // the Bloom filter's counters; one that reaches its maximum stays there
 };
 
 // One step of FNV-1a. Hashing a key byte by byte also yields the hash of each of its prefixes.

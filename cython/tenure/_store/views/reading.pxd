@@ -29,7 +29,7 @@ cdef enum ExpiryState:
 
 cdef struct Held:
     Root root
-    Hold* hold                  # used in the member's process
+    Hold* hold                  # in the member's own process: the hold that keeps `root` from being freed
     uint32_t cell               # used in an attached process: the cell of the slot page that names this state
 
 
@@ -41,7 +41,8 @@ cdef class View:
     cdef Journal* journal
     cdef PrefixFilter* prefix_filter    # the key prefixes that this process watches
     cdef const atomic[uint64_t]* current_generation
-    cdef uint64_t generation    # `current_generation` when the view was made; a forked child sees another value
+    # Detects forks: the value of `current_generation` when the view was made. A forked child finds another value there.
+    cdef uint64_t generation
 
     cdef int begin_hold(self, Held* held) except -1     # holds `held.root`, which the caller has pinned
     cdef void end_hold(self, Held* held) noexcept
@@ -51,7 +52,8 @@ cdef class View:
 
 cdef inline bint is_ours(View view) noexcept:
     """Whether this process made the view. False in a forked child, which must not touch the view's memory."""
-    return view.current_generation.load(memory_order_relaxed) == view.generation    # relaxed: only a fork changes it
+    # relaxed: only a fork changes `current_generation`
+    return view.current_generation.load(memory_order_relaxed) == view.generation
 
 
 cdef View local_view(Store* store, Journal* journal)    # takes over one reference to `store` and one to `journal`
@@ -66,20 +68,20 @@ cdef ExpiryState expiry_state_of(const Root* root, const Item* item, const Share
 cdef int key_of(bytes data, Key* key) except -1
 cdef bint reads_key(object key, Key* name) except -1
 
-# ---- the newest state
+# ---- reads of the newest committed state
 
 # Returns a key's string value, None if the key is missing, or UNDECIDED. Raises InvalidArgument for a collection.
 cdef object view_get(View view, uint32_t database, Key key, bint settled)
 cdef object view_get_many(View view, uint32_t database, tuple keys, bint settled)
-# The value of a string that has not changed since `version`, even if it has expired; else None.
+# Returns a key's string value if the key has not changed since `version`, even if it has expired; else None.
 cdef object view_get_unchanged(View view, uint32_t database, Key key, uint64_t version)
 # Returns the remaining TTL of a key of any type: -1 if it has none, None if the key is missing, or UNDECIDED.
 cdef object view_ttl_ms(View view, uint32_t database, Key key, bint settled)
-# Returns a copy of the newest state's root. The state is not pinned, so its trees may be freed: use only the root's
-# numbers.
+# Returns a copy of the newest state's root. The state is not pinned, so its trees may be freed: use only plain fields
+# such as the version, time and digests, and follow no tree offset.
 cdef Root view_root(View view) except *
 
-# ---- a held state
+# ---- reads of a held state, which stays readable while the store changes
 
 cdef int view_hold(View view, Held* into) except -1     # holds the newest state until `end_hold`
 cdef object held_get(View view, const Root* root, uint32_t database, Key key)

@@ -43,7 +43,7 @@ cdef extern from "tenure/_core/generation.hpp" namespace "tenure" nogil:
 
 cdef enum:
     LARGE_BYTES = 1 << 18       # the GIL is released while a value of at least this size is copied
-    PINNED_ATTEMPTS = 2         # a read whose pin was revoked this often takes a hold, which is never revoked
+    PINNED_ATTEMPTS = 2         # after this many revoked pins, a read takes a hold instead, which is never revoked
 
 cdef struct Pin:
     const Root* root
@@ -59,7 +59,7 @@ ctypedef object (*Lookup)(View view, Pin pin, Query* query, tuple keys)
 
 
 class Answer(enum.Enum):
-    """A read's result that is not a value."""
+    """Returned in place of a value. UNDECIDED: the key may have expired, but the state does not confirm that yet."""
 
     UNDECIDED = "undecided"
 
@@ -115,7 +115,7 @@ cdef inline bint is_intact(Pin pin) noexcept:
 
 
 cdef inline void unpin(Pin pin) noexcept:
-    # release: the reads happen before the writer sees the slot free
+    # release: this thread's reads of the pinned state finish before the writer sees that the slot is free
     pin.slot.version.store(NO_VERSION, memory_order_release)
 
 
@@ -142,7 +142,8 @@ cdef int view_hold(View view, Held* into) except -1:
             into.root = pin.root[0]
             if is_intact(pin):
                 view.begin_hold(into)
-                if is_intact(pin):      # a writer that revokes the pin from now on sees the hold
+                # Check the pin again. If it is still intact, a writer that revokes it later will see the hold.
+                if is_intact(pin):
                     return 0
                 view.end_hold(into)
         finally:
@@ -162,7 +163,8 @@ cdef inline object read(View view, Lookup lookup, Query* query, tuple keys):
     """Run `lookup` on the newest state and return its result. If the pin is revoked meanwhile, try again."""
     cdef Pin pin
     cdef int _attempt
-    if not is_ours(view) or query.database >= DATABASES:    # checked inline, to save a call in every read
+    # Repeats the tests of `view_check`, which raises the error, to save a call in every valid read.
+    if not is_ours(view) or query.database >= DATABASES:
         view_check(view, query.database)
     for _attempt in range(<int>PINNED_ATTEMPTS):
         pin = pin_newest(view)
@@ -182,7 +184,7 @@ cdef ExpiryState expiry_state_of(const Root* root, const Item* item, const Share
     if end_ms == 0:
         return EXPIRY_PENDING
     if end_ms <= <int64_t>root.time_ms:
-        return EXPIRY_PASSED       # the group's time never goes back
+        return EXPIRY_PASSED       # expired by the state's own time; final, since the group's time never goes back
     return EXPIRY_PENDING if clock == NULL or end_ms > max(group_time_ms(clock), received_time_ms(clock)) else EXPIRY_UNDECIDED
 
 
@@ -297,7 +299,10 @@ cdef object held_get(View view, const Root* root, uint32_t database, Key key):
 # ---------------------------------------------------------------------------------------------------------------- views
 
 cdef class View:
-    """Reads of the newest committed state, as `KeyValueMachine` describes them. They are linearizable after a fence."""
+    """Reads a store's newest committed state. `KeyValueMachine` documents the read methods.
+
+    A read is linearizable if it follows a fence (a read barrier, such as a successful lease check).
+    """
 
     def __cinit__(self):
         self.current_generation = generation_word

@@ -5,8 +5,8 @@ that may change the key. A table has the index of the last such entry, by the ke
 read may ask the leader needlessly. The loop's thread writes; any thread reads, also in an attached process.
 
 A `Cover` has the applied and the received index at the moment when a reader checked its lease or grant (_core/fence.hpp).
-The *barrier* is the index of the last entry that may change any key. The *group's time* is the clock that all members
-share. A reader *pins* a state to keep it from being freed.
+The *barrier* is the index of the last entry that must be assumed to change every key. The *group's time* is the clock
+that all members share. A reader *pins* a state to keep it from being freed.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -26,25 +26,28 @@ cdef inline atomic[int64_t]* slot_of(const Shared* shared, Key key) noexcept nog
 
 
 cdef inline bint covers_key(const Shared* shared, Cover cover, Key key) noexcept nogil:
-    """Whether a state that is pinned after `cover` was taken has the key's linearizable value, apart from its expiry."""
+    """Whether a local read of `key` is linearizable, given `cover`, the result of a lease or grant check.
+
+    The caller must pin the state after that check. Whether the key has expired is a separate question.
+    """
     if is_whole(cover):
         return True
-    # relaxed: the barrier and the slot were stored before `received_publish` released the index in `cover.received`, and
-    # both only rise
+    # relaxed: `barrier` and the key's slot only rise, and both were stored before the release store in
+    # `received_publish` that `cover.received` was read from
     return cover.applied >= max(shared.barrier.load(memory_order_relaxed), slot_of(shared, key).load(memory_order_relaxed))
 
 
 cdef inline int64_t received_time_ms(const Shared* shared) noexcept nogil:
     """Return the latest group time in the received entries.
 
-    Another member may have shown that a key has expired by that time, whatever this machine's clock says (H47 in
-    docs/internals/lease-safety.md).
+    If a key expires by that time, another member may already have reported it as expired, whatever this machine's clock
+    says (H47 in docs/internals/lease-safety.md).
     """
     # relaxed: the time was stored before the release store in `received_publish`, and only rises
     return shared.received_time_ms.load(memory_order_relaxed)
 
 
 cdef void received_entry(Shared* shared, uint64_t index, const char* entry, uint32_t size) noexcept nogil
-# Tells readers that the log ends at `last`. Without `examined`, some entries were not passed to `received_entry`, so any
-# key may change.
+# Tells readers that the log ends at index `last`. If `examined` is False, some entries were not passed to
+# `received_entry`, so readers must assume that the entries up to `last` change every key.
 cdef void received_publish(Shared* shared, uint64_t last, bint examined) noexcept nogil

@@ -1,7 +1,7 @@
 """Notes which keys a received entry may change, before it is committed.
 
 A key's *slot*, chosen by the key's hash, has the index of the last entry that may change that key. The *barrier* is the
-index of the last entry that may change any key. `received.pxd` explains how readers use both.
+index of the last entry that must be assumed to change every key. `received.pxd` explains how readers use both.
 """
 
 from libcpp.atomic cimport memory_order_release

@@ -11,7 +11,7 @@ from tenure._store.tree.node cimport Key
 from tenure._store.views.journal cimport Journal, JournalCode, Record
 
 cdef enum:
-    WHOLE = 0xFFFFFFFF          # as a cursor's `number`: all changes of that atomic write were seen
+    WHOLE = 0xFFFFFFFF          # a value of `Watch.number`: all changes of the atomic write `Watch.version` were seen
 
 cdef struct KeyChange:
     uint64_t version
@@ -27,7 +27,7 @@ cdef struct Watch:
     Key first
     Key end                     # exclusive; if `end.bytes` is null, there is no upper bound
     uint64_t version            # the version of the last atomic write that was seen, in part or as a whole
-    uint64_t number             # how many changes of that atomic write were seen
+    uint64_t number             # how many changes of the atomic write `version` were seen, or WHOLE for all
     uint64_t at                 # the position in the journal; meaningless unless `placed`
     bint placed
     Record record

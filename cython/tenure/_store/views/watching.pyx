@@ -84,7 +84,8 @@ cdef inline bint replaces_database(const Change* c) noexcept nogil:
 
 
 cdef JournalCode pass_summary(Watch* w) noexcept nogil:
-    if not follows(w, w.record.behind):         # otherwise this member is still behind the watcher's cursor
+    # Skip a record that the cursor has already passed: the cursor may come from a member that is further ahead.
+    if not follows(w, w.record.behind):
         if summary_touches(w.record.entry.data, w.record.size, w.first, w.end):
             return JOURNAL_GONE
         w.version = w.record.behind
@@ -121,7 +122,8 @@ cdef JournalCode take_record(Watch* w) noexcept nogil:
             fits = note(w, &one, c.kind, c.database, c.key)
     if not fits:
         return JOURNAL_NO_MEMORY
-    if one.version >= w.version:        # otherwise this member is still behind the watcher's cursor
+    # Never move the cursor back: it may come from a member that is further ahead.
+    if one.version >= w.version:
         w.version = one.version
         w.number = WHOLE
     w.at = w.record.next
@@ -144,9 +146,12 @@ cdef JournalCode watch_next(Watch* w) noexcept nogil:
         code = journal_read(w.journal, w.at, False, &w.record)
         w.placed = code != JOURNAL_GONE
     if code == JOURNAL_END and reached > w.version:
-        if not follows(w, recorded):    # the journal was being restarted when the position was found
+        # If no record is left although the watcher has not reached `recorded`, then `journal_restart` was dropping the
+        # records while `find_position` ran.
+        if not follows(w, recorded):
             return JOURNAL_GONE
-        w.version = reached             # the journal left out the later writes, since they concern no watcher
+        # skip the writes up to `reached`: the journal left them out, as they concern no watcher
+        w.version = reached
         w.number = WHOLE
         return JOURNAL_READ
     if code != JOURNAL_READ:
@@ -169,8 +174,10 @@ class Forgotten(Exception):
 cdef class Interest:
     """A set of key prefixes whose changes wake this process. Changes of other keys wake it only now and then.
 
-    Add a prefix, note the `round`, take from a `Watcher` until it has no more, and then `wait`. That sequence misses no
-    change. All interests of one view share a filter, and so wake each other. Any thread may wait or wake; only one thread
+    To miss no change: add a prefix, read `round`, call `Watcher.take` until it returns nothing, and then pass that
+    round to `wait`.
+
+    All interests of one view share a filter, and so wake each other. Any thread may wait or wake; only one thread
     at a time may change the prefixes.
     """
     cdef readonly View view
@@ -207,7 +214,7 @@ cdef class Interest:
 
     @property
     def round(self) -> int:
-        """A number that changes after each change of a key with one of the prefixes."""
+        """The wake-up counter to pass to `wait`. It advances after a key with one of the prefixes has changed."""
         view_check(self.view, 0)
         # seq_cst: pairs with the increment in `filter_wake`; see prefix_filter.hpp
         return self.view.prefix_filter.round.load(memory_order_seq_cst)
