@@ -1,7 +1,7 @@
 """Maps a key to its group by Redis Cluster's hash slots: the CRC-16/XMODEM of the key, or of its `{tag}`.
 
-Computed byte by byte, the checksum of a usual key would cost half as much as the read. So eight bytes at a time are looked
-up independently, in eight tables.
+Computed byte by byte, the checksum of a usual key would cost half as much as reading the key. So the CRC takes eight
+bytes at a time, by independent lookups in eight tables (slicing-by-8).
 """
 
 from libc.stdint cimport uint8_t, uint16_t
@@ -52,7 +52,8 @@ cdef size_t owner_of(Key key, size_t groups) noexcept nogil:
             at = opening + 1
             end = closing
     while end - at >= STRIDE:
-        # `extended` unrolled by hand, since the compiler does not unroll it. Only the last two lookups depend on `crc`.
+        # This is `extended(crc, at, STRIDE)` with its loop unrolled by hand, since the compiler does not unroll it.
+        # Only the last two lookups depend on `crc`.
         crc = (
             TABLES[0][at[7]] ^ TABLES[1][at[6]] ^ TABLES[2][at[5]] ^ TABLES[3][at[4]] ^ TABLES[4][at[3]] ^ TABLES[5][at[2]]
             ^ TABLES[6][at[1] ^ (crc & 0xFF)] ^ TABLES[7][at[0] ^ (crc >> 8)]

@@ -1,7 +1,7 @@
 """`JsonReads`: `store.json.get` as one compiled call. Any thread.
 
-Flags and counters are read by every request, and a parser costs more than the read. So `true`, `false` and short
-numbers are recognised here. This shortcut accepts only valid JSON, and returns what `json.loads` would.
+Applications read flags and counters on every request, and a JSON parser costs more than the read. So `true`, `false`
+and short numbers are recognised here. This shortcut accepts only valid JSON, and returns what `json.loads` would.
 """
 
 from libc.stdint cimport int64_t
@@ -12,8 +12,8 @@ from tenure._store.views.reading import Answer
 cdef object UNDECIDED = Answer.UNDECIDED
 
 cdef enum:
-    # Up to this many digits, a number's digits and its power of ten are both exact as doubles. One division then gives the
-    # correctly rounded result.
+    # The most digits that `number_in` parses. Up to this many, the digits as an integer and the power of ten that
+    # scales them are both exact as doubles. One division then gives the correctly rounded result.
     MAX_DIGITS = 15
 
 
@@ -48,7 +48,7 @@ cdef object scalar_in(bytes value):
 
 
 cdef class JsonReads:
-    """The base of `store.json`."""
+    """The compiled base class of the `store.json` object. It provides `get`."""
     cdef object store
     cdef object get_now
     cdef object decode

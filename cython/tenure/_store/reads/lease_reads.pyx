@@ -11,10 +11,10 @@ takes a fence of its own and only then pins a state:
 
     lease word -> clock -> comparison -> applied index (acquire) -> state
 
-The machine publishes a state before its applied index, so the state is at least as new as that index, which covers
-whatever any client was told before the call began. The lease need not be checked again after the lookup: the instant of
-the comparison lies within the call, and at that instant the answer was true. So a thread may be paused between any
-two steps.
+The state machine publishes a state before its applied index, so the pinned state is at least as new as that index. The
+index covers whatever any client was told before the call began. The lease need not be checked again after the lookup:
+the instant of the comparison lies within the call, and at that instant the answer was true. So a thread may be paused
+between any two steps.
 
 A *grant* lets a follower read without asking the leader. Under a grant, the follower also loads the last index of its log,
 before the applied index. The entries between the two must not change the keys that are read (rule 15 in
@@ -147,7 +147,10 @@ cdef object hold_copy(CopyCell cell, double max_age):
 
 @cython.final
 cdef class ReaderCell:
-    """The current `Reader` of an attached process, or None. Any thread may replace it, after a takeover or a fork."""
+    """Holds the `Reader` through which this process maps the store of a member in another process, or None.
+
+    Any thread may replace the reader: after a new process has taken over the member, or after a fork.
+    """
     cdef Reader current
     cdef SpareReferences spares     # per-thread references to `current`
     cdef ReadSource source          # exposes `current` to the C interface
@@ -177,7 +180,8 @@ cdef class ReaderCell:
     def reader(self, Reader reader):
         with cython.critical_section(self):
             point_at_reader(self.source, reader)
-            self.current, reader = reader, self.current     # the former reader is unmapped outside the lock
+            # Swap, so that the local variable keeps the former reader alive, and it is not unmapped under the lock.
+            self.current, reader = reader, self.current
         spares_drop(&self.spares)
 
     def note_hit(self) -> None:
@@ -194,7 +198,7 @@ cdef class ReaderCell:
 
 
 cdef class LeaseReads:
-    """The base of `tenure.coordinator.KeyValue`, which implements the general path.
+    """Fast reads from local memory. The subclass `tenure.coordinator.KeyValue` adds the general path, in Python.
 
     The methods that end in `_now` return UNDECIDED if the general path is needed: there is no valid lease or grant, a
     key's value or expiry is in doubt, or an argument is unusual or invalid. Over PostgreSQL and over several groups,
@@ -203,14 +207,18 @@ cdef class LeaseReads:
     cdef ClosableFence fence        # `fence` and `view` are set only in the member's own process
     cdef View view
     cdef SpareReferences spares     # per-thread references to `view`
-    cdef ReaderCell cell            # set in an attached process
+    cdef ReaderCell cell            # set in an attached process, which maps the store of a member in another process
     cdef CopyCell copy              # set for a store over PostgreSQL
     cdef tuple owners               # for a store over several groups: each group's `LeaseReads`; set once
     cdef Vec[PyObject*] routes      # `owners` as borrowed pointers
     cdef Readership readers
 
     def __init__(self, ClosableFence fence, machine):
-        """Without a `fence`, everything takes the general path unless `machine` is a `ReaderCell` or a `CopyCell`."""
+        """Read from `machine`, which is a `KeyValueMachine` if there is a `fence` to check the lease with.
+
+        Without a `fence`, `machine` may be a `ReaderCell` or a `CopyCell`. If it is neither, every read takes the
+        general path, in Python.
+        """
         if fence is not None:
             self.view = (<KeyValueMachine?>machine).view
             self.fence = fence
@@ -224,9 +232,9 @@ cdef class LeaseReads:
         self.routes.release()
 
     def _route_to(self, tuple owners not None):
-        """Pass reads of one key to these stores, one for each group. Call it before any read.
+        """Route each single-key read to the store of the group that owns the key. Call this before any read.
 
-        `owners` is in the order of the groups' ranges of hash slots (hash_slots.pyx).
+        `owners` has one store for each group, in the order of the groups' ranges of hash slots (hash_slots.pyx).
         """
         if not owners or not all(isinstance(one, LeaseReads) for one in owners):
             raise TypeError("owners: one store for each group is needed")
@@ -268,7 +276,7 @@ cdef class LeaseReads:
 
     @cython.final
     cdef inline bint lend_view(self, Loan* loan) noexcept:
-        """Borrow the view, which is None in an attached process without a reader.
+        """Borrow a reference to the current `View` into `loan.object`. That is None if the `ReaderCell` is empty.
 
         Returns False, and borrows nothing, if this object has neither a fence nor a `ReaderCell`.
         """
@@ -289,7 +297,8 @@ cdef class LeaseReads:
         """
         cdef PyObject* fence = <PyObject*>self.fence
         if fence != <PyObject*>None:
-            # After `_move_to`, the fence is the new member's, and says nothing about the old view.
+            # If `_move_to` has replaced `view`, the fence may be the new member's, whose lease says nothing about
+            # `view`.
             return cover_unless_closed(<ClosableFence>fence) if view is self.view else Cover(-1, 0)
         return Cover(-1, 0) if view is None else reader_cover(<Reader>view)
 
@@ -316,9 +325,9 @@ cdef class LeaseReads:
 
     @cython.final
     cdef inline View usable_view(self, timeout, max_age, Cover* cover):
-        """Return the view to read from, or None for the general path.
+        """Return the view to read from, or None if the read must take the general path, in Python.
 
-        `cover` receives which keys the view may answer for.
+        Sets `cover`, from which `covers_key` tells whether the view may answer for a given key.
         """
         cdef double limit_s = 0
         if not reads_limits(timeout, max_age, &limit_s):
@@ -395,8 +404,8 @@ cdef class LeaseReads:
     def _view_now(self, list keys not None):
         """Return a view that has the linearizable values of these keys, or UNDECIDED.
 
-        The view may answer for these keys in any database, because the table of changed keys (views/received.pxd) ignores
-        the database.
+        The result is valid for these keys in every database: the check for unapplied writes (views/received.pxd) goes
+        by the key's name alone.
         """
         cdef Key name
         cdef Cover cover = Cover(-1, 0)
@@ -407,9 +416,9 @@ cdef class LeaseReads:
         return UNDECIDED if view is None else self.counted(view)
 
     def _read_handle(self):
-        """Return the handle for the C function `tenure_fence_from_object`.
+        """Return the `ReadHandle` through which C code reads this store; `tenure_fence_from_object` asks for it.
 
-        If every read of this store takes the general path, the handle never answers from memory.
+        If this store can be read only by the general path, in Python, the handle never answers from memory.
         """
         if self.fence is not None and self.fence.read_handle is not None:
             return self.fence.read_handle
@@ -418,7 +427,9 @@ cdef class LeaseReads:
         return ReadHandle(ReadSource() if self.cell is None else self.cell.source)
 
     def _hold_now(self, double max_age):
-        """Return a `Snapshot` of the newest state and its age in seconds, or UNDECIDED unless that age is below `max_age`.
+        """Return a `Snapshot` of the newest state, and the seconds by which that state may be out of date.
+
+        Returns UNDECIDED unless that age is below `max_age`.
         """
         if self.copy is not None:
             return hold_copy(self.copy, max_age)
@@ -432,7 +443,7 @@ cdef class LeaseReads:
         if is_whole(self.cover_for(view)):
             age = 0
         state = Snapshot(view)
-        # A state that still shows an expired key is at least as old as that expiry.
+        # If the state still shows a key whose TTL has run out, it has been out of date at least since that expiry.
         age = max(age, at_most_s(view.shared, state.overdue_ms() * 1000000))
         return (state, age) if age < max_age else UNDECIDED
 

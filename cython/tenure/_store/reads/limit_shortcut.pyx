@@ -55,7 +55,8 @@ cdef class Tally:
 cdef class LimitShortcut:
     """Decides the usual requests of a rate limiter without asking the group.
 
-    `tenure._api.limits.limiter` has the rules, and `_api/limits/windows.py` the order in which a window's fields are read.
+    The rules are in `tenure._api.limits.limiter`. A background thread updates each window, so its fields must be read
+    in the order that `_api/limits/windows.py` gives.
     """
 
     cdef dict windows
@@ -118,7 +119,8 @@ cdef class LimitShortcut:
         if total == 0:
             total = passed.sum.load()
             available -= total
-            if total > confirmed:       # refuse nothing until the group has counted all that this process let pass
+            # Do not refuse here while the group's counter still lacks requests that this process has allowed.
+            if total > confirmed:
                 return None
             if available < cost and window.has_refused and window.is_end_known and now - <double>window.seen_at <= self.fresh_s:
                 self.refusals.sum.fetch_add(1)

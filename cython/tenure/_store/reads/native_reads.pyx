@@ -56,7 +56,8 @@ cdef inline int64_t copy_value(
     Afterwards the caller must check that `pin` was not revoked, or the result may come from freed memory (A6 in
     docs/internals/design/0012-attached-processes.md).
     """
-    # seq_cst: ordered after the store to the slot, so either the writer sees the pin, or this load sees the newest root
+    # seq_cst: this load is ordered after the caller's store to `pin`, so either the writer sees the pin, or this load
+    # sees the newest root
     cdef const Root* root = <const Root*>space_at(base, shared.published.load(memory_order_seq_cst))
     cdef const Item* item = tree_find(base, root.databases[0].keys, key)
     if item == NULL:
@@ -67,7 +68,8 @@ cdef inline int64_t copy_value(
     if expiry == EXPIRY_UNDECIDED or item.type != TYPE_STRING:
         return TENURE_ASK
     cdef Key value = value_bytes(base, item)
-    if 0 < value.size <= capacity and slot_is_intact(pin):      # a size read from freed memory could be gigabytes
+    # Check the pin before copying: if it was revoked, `value.size` may come from freed memory, and be gigabytes.
+    if 0 < value.size <= capacity and slot_is_intact(pin):
         memcpy(buffer, value.bytes, value.size)
     return value.size
 
@@ -76,7 +78,7 @@ cdef int64_t get(
         const ReadTarget* target, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
 ) noexcept nogil:
     cdef const Shared* shared = (<View>target.view).shared
-    cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # an empty key may be null
+    cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # `key` may be NULL if its size is 0
     if key_size > UINT32_MAX or max_age_ns < 0:
         return TENURE_ASK
     if not (is_recent(target, max_age_ns) or covers_key(shared, target_cover(target), name)):
@@ -94,7 +96,7 @@ cdef int64_t read_newest(void* view, Key key, char* buffer, size_t capacity) noe
     cdef int64_t size = copy_value((<View>view).base, shared, pin, key, buffer, capacity)
     if not slot_is_intact(pin):
         size = TENURE_ASK
-    # release: the reads happen before the writer sees the slot free
+    # Unpin. release: the reads of the state happen before the writer sees the slot free.
     pin.version.store(NO_VERSION, memory_order_release)
     if size >= 0:
         note_read((<View>view).reads, 0, key)
@@ -113,9 +115,10 @@ cdef void point_at_reader(ReadSource source, Reader reader) noexcept:
 
 
 cdef void point_at_store(ReadSource source, ReadTarget target, object view, ReadSource owner) except *:
-    """Make `source` read keys from `view`.
+    """Make `source` check the lease of `target`, and read keys from `view`.
 
-    `owner` is the source that keeps the fence of `target` alive, or None if that fence belongs to `source`.
+    `target` points into a fence. If that fence belongs to another `ReadSource`, pass that one as `owner`, so that it is
+    kept alive. If the fence belongs to `source`, pass None.
     """
     target.get = get
     target.view = <void*>view
@@ -131,5 +134,8 @@ def member_source(Fence fence not None, machine):
 
 
 def point_at_member(ReadSource source not None, ReadSource member not None, KeyValueMachine machine not None):
-    """Make `source` read from the member whose own source is `member`."""
+    """Redirect `source` to a member's lease and store.
+
+    `member` is that member's `ReadSource`, and `machine` is its state machine.
+    """
     point_at_store(source, member.own_target(), machine.view, member)

@@ -21,7 +21,7 @@ ctypedef const char* Address
 
 
 cdef class SettingsCell:
-    """The base of `LiveSettings`.
+    """The compiled base class of `LiveSettings`.
 
     The cell has the newest settings instance, and a flag, `mark`. The flag is true only in the process whose background
     task keeps that instance current.
@@ -29,9 +29,11 @@ cdef class SettingsCell:
     cdef object instance
     cdef SpareReferences spares     # per-thread references to `instance`
     cdef object mark
-    # The memory of `mark`, which the kernel zeroes in a forked child. Null unless `mark` is a memoryview.
+    # The address of the flag byte in `mark`, which the kernel zeroes in a forked child. Null unless `mark` is a
+    # memoryview.
     cdef atomic[Address] page
-    cdef dict pages                 # keeps the pages of former marks mapped, since a reader may have loaded their address
+    # Every memoryview that was ever set as `mark`. They stay mapped, since a reader may have loaded an earlier `page`.
+    cdef dict pages
 
     def __cinit__(self):
         self.pages = {}
@@ -47,7 +49,8 @@ cdef class SettingsCell:
     @current.setter
     def current(self, instance):
         with cython.critical_section(self):
-            self.instance, instance = instance, self.instance       # the former instance is freed outside the lock
+            # Swap, so that the local variable keeps the former instance alive, and it is not freed under the lock.
+            self.instance, instance = instance, self.instance
         spares_drop(&self.spares)
 
     @property
@@ -80,13 +83,20 @@ cdef inline bint is_scalar(object value) noexcept:
 
 
 cdef class SettingsReads:
-    """The base of the object that `store.settings` returns. It has no attributes that could hide a field."""
-    cdef SettingsCell cell          # set once
+    """The base class of the object that `store.settings` returns.
+
+    It has no Python attributes, since one could hide a settings field of the same name.
+    """
+    cdef SettingsCell cell          # holds the current settings instance; set once, by `read_from`
     cdef object read
     cdef object for_reader
 
     def __init__(self, read, for_reader):
-        """`read(self, name)` is the general path. `for_reader(instance, name, value)` copies a value if it is mutable."""
+        """Keep the two Python functions that reads fall back on.
+
+        `read(self, name)` reads a field when the compiled path cannot. `for_reader(instance, name, value)` copies a
+        field's value if it is mutable.
+        """
         self.read = read
         self.for_reader = for_reader
         defer_reference_count(<PyObject*>self)

@@ -1,4 +1,5 @@
-// Spare references to an object that all threads read and that is rarely replaced. Any thread that has a thread state.
+// Spare references to an object that all threads read and that is rarely replaced. Any thread that has a Python thread
+// state may use them.
 //
 // Without a GIL, a reference count is one cache line that every reader writes. So each thread has a slot, in which it
 // leaves its reference for its next read: the *spare*. During a read, the slot has a *mark* that is unique to the call:
@@ -20,7 +21,8 @@
 
 namespace tenure {
 
-// The reference that one read has borrowed. A loan lives on the stack, so its address is unique, and serves as the mark.
+// The reference that one read has borrowed. A loan lives on the stack, so its address is unique. That address marks the
+// thread's slot as in use by this read (`mark_of`).
 struct Loan {
     PyObject* object;
     std::atomic<uintptr_t>* slot;
@@ -50,20 +52,23 @@ inline bool loan_begin(Loan* loan, SpareReferences* spares) noexcept {
 
 inline void loan_end(Loan* loan) noexcept {
     uintptr_t mark = mark_of(loan);
-    // release: the reads happen before another thread drops the reference
+    // release: this thread's reads of the object happen before another thread takes the reference out and drops it
     if (!loan->slot->compare_exchange_strong(mark, reinterpret_cast<uintptr_t>(loan->object), std::memory_order_release,
                                              std::memory_order_relaxed))
         Py_DECREF(loan->object);
 }
 
 inline void spares_drop(SpareReferences* spares) noexcept {
-    // acq_rel: acquires the reads that `loan_end` has released, and releases the new object to `loan_begin`
+    // acq_rel: the acquire pairs with `loan_end`, so reads of the old object end before its reference is dropped. The
+    // release pairs with `loan_begin`, so the next reader sees the new object.
     for (auto& slot : spares->slots) Py_XDECREF(reference_in(slot.word.exchange(0, std::memory_order_acq_rel)));
 }
 
-// Like `spares_drop`, for an owner that is being freed. That owner has no readers, so no locked instruction is needed.
+// Like `spares_drop`, for when the object that contains `spares` is being freed. No thread reads through that object
+// any more, so no atomic exchange is needed.
 inline void spares_free(SpareReferences* spares) noexcept {
-    for (auto& slot : spares->slots) Py_XDECREF(reference_in(slot.word.load(std::memory_order_relaxed)));  // relaxed: no readers
+    // relaxed: no other thread uses the slots
+    for (auto& slot : spares->slots) Py_XDECREF(reference_in(slot.word.load(std::memory_order_relaxed)));
 }
 
 #else
@@ -90,7 +95,8 @@ inline void defer_reference_count(PyObject* object) noexcept {
 #endif
 }
 
-// The one thread that has read an object so far; 0: none; SEVERAL: more than one.
+// Tracks whether several threads read an object. `thread` is the id of the only reader so far, 0 before the first read,
+// or SEVERAL.
 struct Readership {
     static constexpr unsigned SEVERAL = ~0u;
     std::atomic<unsigned> thread;
@@ -100,7 +106,8 @@ struct Readership {
 // reference count. Until then the object is freed with its last reference, as under a GIL.
 inline void note_reader(Readership* readers, PyObject* object) noexcept {
 #ifdef Py_GIL_DISABLED
-    // relaxed, both the load and the store: `thread` orders nothing, and the next read repeats a store that a race has lost
+    // relaxed, both the load and the store: `thread` orders nothing. If a race overwrites the store, the next read of
+    // the object repeats it.
     const unsigned known = readers->thread.load(std::memory_order_relaxed);
     if (known == Readership::SEVERAL || known == thread_id()) return;
     if (known != 0) defer_reference_count(object);

@@ -43,14 +43,14 @@ cdef struct Signal:
 
 cdef struct BlockedRequests:
     Vec[Waiter*] waiters        # sorted by ticket
-    Vec[WaitedKey] keys         # sorted by the key's digest, then by ticket
+    Vec[WaitedKey] keys         # an entry for each key or id of each waiter; sorted by digest, then by ticket
     Vec[Signal] signals
     int64_t earliest_ms         # no waiter times out before this
     uint32_t even_gone          # the number of waiters with `even_gone`
     Waiter* named               # the waiter that is being retried; the table frees it
     bint over                   # the waiter in `named` is being retried because it has timed out
 
-# Adds a waiter, and keeps `note` for its retry. False without memory.
+# Adds a waiter. `note` is copied, and the command gets it back when it is retried. Returns False without memory.
 cdef bint blocked_add(
     BlockedRequests* w, uint64_t ticket, int64_t until_ms, bint even_gone, uint32_t database, const Key* keys, uint32_t count,
     Key note) noexcept nogil

@@ -23,10 +23,12 @@ cdef enum:
     # If a waiter has at most this many keys, they are inserted and removed one by one, which shifts the sorted array
     # each time. More keys are merged or removed in one pass.
     FEW_KEYS = 32
-    # This many of the latest signals are searched for a duplicate. A missed duplicate only costs a retry.
+    # `blocked_signal` searches this many of the latest signals for the same key, before it adds a new one. A missed
+    # duplicate only costs a retry.
     RECENT_SIGNALS = 32
 
-# In `Signal.named`: the key has no waiter left to retry. Such signals precede all others in the array.
+# A special value of `Signal.named`: the key has no waiter left to retry. Such signals precede all others in
+# `BlockedRequests.signals`.
 cdef uint64_t DONE = UINT64_MAX
 
 
@@ -47,7 +49,7 @@ cdef size_t position_of_ticket(const BlockedRequests* w, uint64_t ticket) noexce
 
 
 cdef size_t position_of_key(const BlockedRequests* w, uint64_t digest, uint64_t ticket) noexcept nogil:
-    """The position of the first entry that is at least (digest, ticket)."""
+    """The position of the first entry of `w.keys` that does not sort before (digest, ticket)."""
     cdef size_t low = 0, high = w.keys.size, middle
     cdef const WaitedKey* one
     while low < high:

@@ -25,14 +25,15 @@ cdef enum Effect:
     EFFECT_SPLICE = 6           # database, key, offset, number of bytes removed, bytes inserted; edits a string
     EFFECT_ELEMENT = 7          # database, key, type, element's key, value; puts an element into a collection
     EFFECT_LOSE = 8             # database, key, element's key without its sort prefix; removes that element
-    EFFECT_MOVE = 9             # database, key, database, key; overwrites the target
-    EFFECT_COPY = 10            # database, key, database, key; overwrites the target and keeps the source
+    EFFECT_MOVE = 9             # source database and key, target database and key; overwrites the target
+    EFFECT_COPY = 10            # the fields of EFFECT_MOVE; overwrites the target and keeps the source
     EFFECT_FLUSH = 11           # database or ALL_DATABASES; deletes all keys there
     EFFECT_SWAP = 12            # database, database; exchanges the contents of the two
     EFFECT_MESSAGE = 13         # kind, channel, text; a Pub/Sub message that each member delivers; no key changes
     # Not all builds know the following kinds. A leader writes such a kind only after every member knows it (`Head.kinds`).
     EFFECT_MORE = 14            # element's key, value; put into the collection of the preceding EFFECT_ELEMENT or _MORE
-    EFFECT_DATE = 15            # the date minus the group's time, in ms, encoded by `offset_number` (effects.pxd)
+    # the group's Unix time minus the group's time, in ms, encoded by `offset_number` (effects.pxd)
+    EFFECT_DATE = 15
     EFFECT_FIELD_END = 16       # database, key, expiry, field; sets or removes the TTL of a hash's field
     EFFECT_LOSE_RANGE = 17      # database, key, rank of the first element, count; removes elements, except from a hash
     # element's key; removes that element from the collection of the preceding EFFECT_LOSE or EFFECT_LOSE_MORE
@@ -43,8 +44,10 @@ cdef struct Change:
     # One decoded effect.
     uint32_t kind
     uint32_t database
-    uint32_t other              # the second database, or the type of a collection
-    uint64_t number             # a time or an expiry, an offset in a string, or a rank
+    uint32_t other              # the second database of a move, copy or swap; for EFFECT_ELEMENT, the collection's type
+    # Depends on `kind`: a time, an expiry, the date's encoded offset, an offset in a string, a rank, the database to
+    # flush, or the kind of a message.
+    uint64_t number
     uint64_t gone               # how many bytes or elements are removed
     Key key
     Key second                  # the target key, an element's key, a hash field, or a channel

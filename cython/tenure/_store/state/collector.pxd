@@ -12,12 +12,14 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from tenure._store.state.store cimport Store
 from tenure._store.tree.node cimport Key
 
-# Does one step of removal, in the current atomic write. Returns True if another step would remove more.
+# Removes one bounded batch (a step) of expired keys and fields, in the current atomic write. Returns True if another
+# step would remove more.
 cdef bint collect_expired(Store* store) noexcept nogil
-# Does steps of removal until the head takes at most `goal_bytes` of memory. The number of steps is small, and grows with
-# `written`, the size of the preceding write. Returns True if the goal was not met and further steps would remove more.
+# Removes expired keys and fields, in steps, until the head takes at most `goal_bytes` of memory. The number of steps is
+# small, and grows with `written`, the size of the preceding write. Returns True if the goal was not met and further
+# steps would remove more.
 cdef bint collect_for_room(Store* store, uint64_t goal_bytes, uint64_t written) noexcept nogil
-# Does one step of removal for the expired fields of one hash.
+# Removes one bounded batch of the expired fields of one hash.
 cdef void collect_fields_of(Store* store, uint32_t database, Key key) noexcept nogil
 # Returns the earliest expiry of any key or field; INT64_MAX if none has a TTL.
 cdef int64_t first_expiry_ms(const Store* store) noexcept nogil

@@ -19,14 +19,15 @@ from tenure._store.tree.tree cimport tree_select
 cdef enum:
     STEP_ITEMS = 200
     STEP_BYTES = 256 << 10
-    # The most removal steps in one call of `collect_for_room` after a small write. They take about a millisecond.
+    # The most removal steps in one call of `collect_for_room` after a small write. That many steps take about a
+    # millisecond.
     ROOM_STEPS = 4
     MAX_ROOM_STEPS = 48
     # `collect_for_room` may take one more step per this many bytes of the preceding write, since a large write may need
     # the memory of many small keys.
     BYTES_PER_STEP = 4096
     EFFECT_BYTES = 48           # the logged size of a removal or an event, without its key and field
-    # the bytes by which a log entry may exceed the largest value, which leaves space for a key and a field
+    # A removal's log entry may exceed `Head.max_value_size` by at most this many bytes, to fit a long key and field.
     NAME_BYTES = 60 << 10
 
 cdef enum Result:
@@ -55,9 +56,10 @@ cdef inline bint fits_step(const Store* s, uint64_t bytes, uint64_t max_entry_by
 
 
 cdef Result check_size(const Store* s, Key key, uint64_t field_size, uint64_t max_entry_bytes) noexcept nogil:
-    """Check whether the removal of a key or field fits into the entry.
+    """Check whether the removal of a key or field fits into the log entry that is being written.
 
-    Returns REMOVED if the caller may go ahead. A removal that is larger than a step gets an entry of its own.
+    Returns REMOVED if the caller may go ahead. A removal that alone exceeds `max_entry_bytes` is allowed only into an
+    empty entry.
     """
     cdef uint64_t bytes = key.size + field_size + EFFECT_BYTES
     if bytes > s.head.max_value_size + min(s.head.max_value_size // 2, <uint64_t>NAME_BYTES):
@@ -71,7 +73,10 @@ cdef Result remove_key(Store* s, uint32_t database, Key key, uint64_t max_entry_
 
 
 cdef uint64_t fields_that_fit(const Store* s, Key key, Walk* w, uint64_t limit, uint64_t max_entry_bytes) noexcept nogil:
-    """Count the fields from `w` on whose removal fits into the entry: at least one, and at most `limit`."""
+    """Return how many fields can be removed before the log entry is full: at least one, and at most `limit`.
+
+    The count starts at the position of the iterator `w`.
+    """
     cdef uint64_t count, bytes = key.size + events_bytes(s, key)
     cdef Element member
     for count in range(limit):

@@ -30,8 +30,12 @@ cdef struct Compaction:
     Relocation relocation
     uint64_t changes            # the value of `changes_made` (tree/versions.pxd) after the last step of relocation
     uint64_t oldest_hold        # the oldest version that a slow reader kept, as of the last step of relocation
-    uint64_t moved_before_hold  # the value of `relocation.moved_bytes` when `oldest_hold` was last set
-    uint64_t relocated_version  # the head's version when relocation ended; 0 again once the next sweep begins
+    # `relocation.moved_bytes` as of when `oldest_hold` was last set. Bytes moved since then count against the allowance
+    # in `movable_bytes`.
+    uint64_t moved_before_hold
+    # The head's version when relocation ended. A sweep is due once no reader needs an older version. Reset to 0 when
+    # the next sweep begins.
+    uint64_t relocated_version
 
 
 # Does a bounded step of sweeping, if a sweep is due. Returns True if there is more to do.

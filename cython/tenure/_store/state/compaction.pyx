@@ -15,13 +15,13 @@ from tenure._store.tree.versions cimport NO_VERSION, changes_made
 cdef enum:
     SWEEP_BUDGET = 32768        # limits the work in one step of a sweep; examining one block of a slab costs 1
     SLAB_COST = 16
-    PAGE_COST = 64              # the cost of returning one page to the system
+    PAGE_COST = 64              # what returning one page to the system costs, in the units of SWEEP_BUDGET
     MIN_VISITS = 256            # the base number of items that one step of relocation may visit; fewer if memory is short
     MAX_VISITS = 65536
     # A step of relocation may visit this many more items for each block that writes have changed since the last step.
     # So relocation finishes before writes replace much of the store.
     VISITS_PER_CHANGE = 16
-    BYTES_PER_VISIT = 64        # copying this many bytes costs as much as one visit
+    BYTES_PER_VISIT = 64        # in relocation's budget, copying this many bytes counts as visiting one item
 
 
 cdef inline uint64_t free_bytes(const Space* s) noexcept nogil:
@@ -53,7 +53,10 @@ cdef bint is_sweep_due(Compaction* c, const Versions* v, uint64_t limit_bytes) n
 
 
 cdef uint64_t sweep_slab(Compaction* c, Space* s, uint32_t number) noexcept nogil:
-    """Sweep one slab: return its free pages, or in the second sweep mark it as draining if sparse. Returns the cost."""
+    """Return one slab's free pages to the system, or, if `c.drains` is set, mark the slab as draining if it is sparse.
+
+    The result is the work done, in the units of SWEEP_BUDGET.
+    """
     cdef const Slab* slab = &s.slabs[number]
     cdef uint64_t cost = SLAB_COST, before = s.resident
     if c.drains:
@@ -65,8 +68,8 @@ cdef uint64_t sweep_slab(Compaction* c, Space* s, uint32_t number) noexcept nogi
         space_return_pages(s, number)
         cost += (before - s.resident) // PAGE_BYTES * PAGE_COST
     if slab.draining and not c.relocates:
-        # Do not count this slab as sparse. Its remaining blocks could not be moved, and would start relocation again and
-        # again.
+        # Relocation has ended without emptying this slab, so allocate from it again. Do not count it as sparse: its
+        # remaining blocks could not be moved, and would start relocation again and again.
         space_set_draining(s, number, False)
     elif is_sparse(slab):
         c.sparse_bytes += free_bytes_in(slab)
@@ -104,8 +107,8 @@ cdef bint compaction_sweep(Compaction* c, Versions* v, uint64_t limit_bytes) noe
 cdef uint64_t movable_bytes(Compaction* c, const Versions* v, uint64_t full_bytes) noexcept nogil:
     """Return how many bytes the next step of relocation may move.
 
-    A hold keeps the originals of moved blocks in memory. So all steps share one allowance of bytes while the same hold
-    stays the oldest.
+    A slow reader's hold on an older state keeps the originals of moved blocks in memory. So while the same hold stays
+    the oldest, all steps together get an allowance of only `tolerance` bytes.
     """
     cdef uint64_t in_use = v.space.in_use, margin = tolerance(v.space)
     cdef bint is_about_full = in_use - min(margin, in_use) < full_bytes < in_use + 2 * margin
@@ -115,11 +118,13 @@ cdef uint64_t movable_bytes(Compaction* c, const Versions* v, uint64_t full_byte
 
 
 cdef void compaction_relocate(Compaction* c, Versions* v, uint64_t full_bytes) noexcept nogil:
-    # `min`, because a rollback lowers `changes_made`
+    # The blocks changed since the last step. `min` prevents an underflow, because a rollback lowers `changes_made`.
     cdef uint64_t changes = changes_made(v) - min(c.changes, changes_made(v))
     cdef uint64_t visits = min(MIN_VISITS + VISITS_PER_CHANGE * changes, <uint64_t>MAX_VISITS)
     if v.head.version == (v.sealed.data[v.sealed.size - 1].record.version if v.sealed.size > v.sealed_from else v.committed):
-        return  # the entry made no new version, and readers of the current version must keep finding the original blocks
+        # Move nothing: this log entry made no new version, and readers of the current version must keep finding the
+        # original blocks.
+        return
     visits = min(visits, movable_bytes(c, v, full_bytes) // BYTES_PER_VISIT)
     if visits and relocation_step(&c.relocation, v, <int64_t>visits):
         relocation_reset(&c.relocation)

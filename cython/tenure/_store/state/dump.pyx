@@ -31,9 +31,10 @@ from tenure._store.tree.versions cimport (
 
 cdef enum:
     FORMAT = 1
-    FORMAT_WITH_DATE = 2                # in this format, the header ends with the date's offset from the group's time
+    # the header also has `Root.offset_ms`, at its end: the group's Unix time minus the group's time
+    FORMAT_WITH_DATE = 2
     MAGIC_BYTES = 8
-    FIELDS_BYTES = 8 * NUMBER_BYTES     # an upper bound on the encoded numbers of one record
+    FIELDS_BYTES = 8 * NUMBER_BYTES     # an upper bound on the total size of the varints in one record
 
 cdef const char* MAGIC = b"tenureDB"
 
@@ -66,7 +67,7 @@ cdef bint put_head(Dump* d, Vec[char]* out) noexcept nogil:
     if not out.reserve(out.size + MAGIC_BYTES + FIELDS_BYTES):
         return False
     out.put(MAGIC, MAGIC_BYTES)
-    # If the date's offset is 0, write format 1, which members of older builds can read.
+    # Only FORMAT_WITH_DATE stores `offset_ms`. If that is 0, write format 1, which members of older builds can read.
     put_number(out, FORMAT_WITH_DATE if d.hold.root.offset_ms else FORMAT)
     put_number(out, d.hold.root.version)
     put_number(out, d.hold.root.index)
@@ -259,7 +260,7 @@ cdef int take_key(Load* load, Reader* r) noexcept nogil:
     load.bad = (
         database > KEYSPACES or type < TYPE_STRING or type > TYPE_STREAM or birth == 0 or birth > load.version or end >> 63 != 0
         or (TYPE_STRING < type < TYPE_STREAM and load.elements == 0)
-        # the keyspaces of field TTLs must follow all databases
+        # a keyspace of field TTLs has only sorted sets, and no database's key may come after such a keyspace
         or (type != TYPE_SORTED_SET if database > DATABASES else load.database >= DATABASES))
     if load.bad:
         return DUMP_MORE
@@ -356,7 +357,8 @@ cdef bint load_adopt(Load* load, Versions* v) noexcept nogil:
     versions_forget(v, v.head.index)
     if load.version < v.committed or not versions_ready(v, 0, 1):
         return False
-    # With an equal version, the store already has the loaded data: the entries in between changed nothing.
+    # If the versions are equal, keep the current trees: the log entries between the store's index and the dump's
+    # changed nothing.
     if load.version > v.committed:
         for i in range(<uint32_t>KEYSPACES):
             retire_tree(v, v.head.databases[i].ends)

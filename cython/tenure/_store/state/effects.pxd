@@ -30,7 +30,8 @@ cdef enum:
     ENTRY_TELLS = 0x40
     NEVER = 0                   # the expiry of a key without a TTL
     WHOLE_WRITE = 1              # in Head.too_large: the entry as a whole is too large
-    # Recording stops once the open entry exceeds `Head.max_value_size` by this many bytes. The log's own limit is lower.
+    # `may_have` refuses effects once the log entry being written exceeds `Head.max_value_size` by more than this many
+    # bytes. The log's own limit on an entry is lower.
     MAX_BESIDES = 1 << 20
 
 cdef enum EffectCode:
@@ -45,7 +46,9 @@ cdef struct Head:
     int64_t now_ms              # the group's time of the current atomic write
     Vec[char] packed            # a scratch buffer
     BlockedRequests blocked     # notified of every key that is changed while evaluating
-    Uses* uses                  # notified of every key that is written or removed; null: no database is tracked
+    # The LRU and LFU data, which is notified of every key written or removed in an evictable database; null: no
+    # database is evictable.
+    Uses* uses
     uint32_t event_flags        # which keyspace events to emit (keyspace_events.pxd); 0: none
     # The changes whose keyspace events are still to be emitted. Each record has the kind of effect, whether the key
     # existed, the database and the key.
@@ -58,7 +61,7 @@ cdef struct Head:
     uint32_t kinds              # the highest kind of effect that may be written (level.pxd); 0: those that all builds know
     # The last effect on an element in `written`. If the next effect is on the same collection, it can omit the key.
     size_t element_end          # where in `written` the last effect on an element ends; 0: this atomic write has none
-    size_t element_key          # where in `written` that effect has the collection's key, encoded as size and bytes
+    size_t element_key          # the offset in `written` of that effect's collection key (its size, then its bytes)
     uint32_t element_database
     uint32_t element_type       # the collection's type, or TYPE_NONE if that effect removed the element
 
@@ -71,9 +74,9 @@ cdef Item* key_find(const char* base, const Root* root, uint32_t database, Key k
 
 cdef void head_release(Head* h) noexcept nogil
 
-# Whether the limits on the size of a value (`Head.max_value_size`) and of an entry allow a value of `before` bytes to
-# become `size` bytes. A value that is already too large may keep its size, or shrink. If not allowed, sets
-# `Head.too_large`.
+# Whether a value may change from `before` bytes to `size` bytes. Checks the size limits of a value
+# (`Head.max_value_size`) and of the log entry. A value that is already too large may keep its size, or shrink. If not
+# allowed, sets `Head.too_large`.
 cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) noexcept nogil
 
 cdef bint put_string(Head* h, uint32_t database, Key key, int64_t end_ms, Key value) noexcept nogil
@@ -100,7 +103,8 @@ cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil
 
 # Begins the atomic write even if no key changes, which logs the group's time. All members then agree on what has expired.
 cdef bint log_time(Head* h) noexcept nogil
-# Sets the offset of the date from the group's time. Allowed only once every member knows EFFECT_DATE.
+# Sets the offset that is added to the group's time to get the date (the group's Unix time). Allowed only once every
+# member knows EFFECT_DATE.
 cdef bint move_date(Head* h, int64_t offset_ms) noexcept nogil
 # Zigzag encoding: maps a signed offset to an unsigned number, so that offsets near 0 give short varints.
 cdef inline uint64_t offset_number(int64_t offset_ms) noexcept nogil:
@@ -118,7 +122,9 @@ cdef bint next_message(const char* entry, uint64_t size, uint64_t* at, uint32_t*
 
 # Whether an entry is complete and has only effects that this build knows. Changes nothing.
 cdef bint effects_check(const char* bytes, uint64_t size) noexcept nogil
-# Applies the effects of an entry to the head, in order. The caller then seals the head, or rolls it back after a failure.
+# Applies the effects of an entry to the head, in order. The caller then makes the head that entry's state
+# (`versions_seal`), or rolls it back after a failure.
 cdef EffectCode effects_apply(Head* h, const char* bytes, uint64_t size) noexcept nogil
-# The digest of the published state or of a held one. It is equal on all members at the same log index.
+# Returns the digest of a committed state: the published one, or one that a reader holds. The digest is equal on all
+# members at the same log index.
 cdef uint64_t state_digest(const Root* root) noexcept nogil

@@ -42,9 +42,11 @@ from tenure._store.tree.versions cimport blob_of_item, is_fresh, retire_item, re
 
 cdef enum:
     PLAIN_BYTES = 1024          # a longer value is stored outside of its item, in a blob
-    # copying one short element takes about as long as removing this many elements with `cut_range`
+    # `drop_range` may copy the remaining elements instead of cutting the range out. Copying one short element takes
+    # about as long as removing this many with `cut_range`.
     CUTS_PER_COPY = 8
-    # Extra key changes that every effect reserves memory for: replacing or removing a hash also removes its field TTLs.
+    # Every effect reserves memory for changing this many extra keys, because replacing or removing a hash also removes
+    # the key that stores its field TTLs.
     FIELD_ENDS_STEPS = 2
     # An effect that also updates field TTLs reserves memory for this many key changes. The updates are nested effects
     # with reservations of their own, and this large first reservation leaves memory for them.
@@ -95,7 +97,10 @@ cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) n
 
 
 cdef inline bint ready(Head* h, uint64_t bytes, uint32_t steps) noexcept nogil:
-    """Reserve memory in the store and in the entry, so that the effect cannot fail afterwards."""
+    """Reserve memory in the store and in the log entry, so that the effect cannot fail afterwards.
+
+    The effect may allocate `bytes` and change `steps` keys. Also begins the atomic write, if it has not begun.
+    """
     if not versions_ready(h.versions, bytes + 4096, steps + FIELD_ENDS_STEPS) or not reserve_entry(h, bytes):
         return False
     if not h.begun:
@@ -104,7 +109,7 @@ cdef inline bint ready(Head* h, uint64_t bytes, uint32_t steps) noexcept nogil:
 
 
 cdef inline void note_change(Head* h, uint32_t kind, uint32_t database, Key key) noexcept nogil:
-    """Mark the requests that are blocked on a key for a retry, and note the change for a keyspace event.
+    """Schedule a retry of the requests that are blocked on `key`, and note the change for a keyspace event.
 
     Call this before the key is changed. Without memory, the change has no keyspace event.
     """
@@ -227,7 +232,10 @@ cdef Item* valued_new(Versions* v, const char* front, Key key, uint32_t type, Ke
 
 
 cdef void put_item(Head* h, uint32_t database, Item* item, bint inside) noexcept nogil:
-    """Insert an item into its database's trees, and retire the old item. `inside`: retire the old elements too."""
+    """Insert an item into its database's trees, and retire the item that it replaces.
+
+    With `inside`, the elements and field TTLs of a replaced collection are retired too.
+    """
     cdef Versions* v = h.versions
     cdef Database* d = &v.head.databases[database]
     cdef uint64_t before = tree_bytes(v)
@@ -251,7 +259,7 @@ cdef void put_item(Head* h, uint32_t database, Item* item, bint inside) noexcept
 
 
 cdef inline void release_item(Head* h, uint32_t database, Item* old, bint inside) noexcept nogil:
-    """Retire an item that has left its database."""
+    """Subtract a removed or replaced item from its database's totals, and have it freed once no reader needs it."""
     count_item(h.versions, database, old, -1)
     if inside and has_field_ends(h, database, old):
         remove_item(h, field_ends_of(database), item_key(old, BY_KEY), True)
@@ -274,7 +282,7 @@ cdef void remove_item(Head* h, uint32_t database, Key key, bint inside) noexcept
 
 
 cdef Item* moved_item(Versions* v, const Item* item, int64_t end_ms, Key key) noexcept nogil:
-    """Copy an item with another key or expiry. A blob value is shared."""
+    """Return a copy of an item that has the given key and expiry. If the value is in a blob, both items share it."""
     cdef uint64_t front = swapped64(<uint64_t>end_ms)
     cdef Item* moved = item_new(v, <char*>&front, key, item.type, item.form, item_value(item), item.value_size)
     if item.form == FORM_BLOB:
@@ -379,7 +387,10 @@ cdef inline uint64_t digest_of_pair(Key element, Key value) noexcept nogil:
 cdef void put_collection(
         Head* h, uint32_t database, Key key, const Item* old, uint32_t type, const char* value, uint32_t size,
         uint32_t form) noexcept nogil:
-    """Replace a key's collection. Parts of the old trees that the new ones do not share must be retired already."""
+    """Store `value` (packed elements or a `Trees`) as the key's collection, in place of the item `old`, if any.
+
+    The caller must retire the nodes and elements that only the old collection uses.
+    """
     cdef Versions* v = h.versions
     cdef Database* d = &v.head.databases[database]
     cdef Item* mine = <Item*>old
@@ -435,7 +446,10 @@ cdef Trees unpacked(Head* h, const Item* item) noexcept nogil:
 
 
 cdef inline bint is_element_before(const Head* h, uint32_t database, Key key, uint32_t type) noexcept nogil:
-    """Whether the last recorded effect was also a put (or, with TYPE_NONE, a removal) of an element of this collection."""
+    """Whether the last recorded effect put an element into this same collection.
+
+    If `type` is TYPE_NONE: whether that effect removed an element from it.
+    """
     cdef Reader r
     if h.element_end == 0 or h.element_end != h.written.size or h.element_database != database or h.element_type != type:
         return False
@@ -444,7 +458,10 @@ cdef inline bint is_element_before(const Head* h, uint32_t database, Key key, ui
 
 
 cdef void write_collection(Head* h, uint32_t database, Key key, uint32_t type) noexcept nogil:
-    """Begin an effect that puts an element into a collection of this type. With TYPE_NONE, the effect removes one."""
+    """Record the start of an effect on an element: its kind and, unless it can be omitted, the collection.
+
+    The effect puts an element into a collection of `type`, or removes an element if `type` is TYPE_NONE.
+    """
     cdef uint32_t kind = EFFECT_LOSE if type == TYPE_NONE else EFFECT_ELEMENT
     cdef uint32_t short_kind = EFFECT_LOSE_MORE if type == TYPE_NONE else EFFECT_MORE
     if h.kinds >= short_kind and is_element_before(h, database, key, type):
@@ -618,8 +635,8 @@ cdef bint drop_range(Head* h, uint32_t database, Key key, uint64_t first, uint64
         done = copy_elements(h, item, 0, first, &trees) and copy_elements(h, item, first + count, all, &trees)
         put_trees(h, database, key, item, &trees)
         return done
-    # The key's item is copied first, while memory for it is reserved. The second `put_collection` changes that copy in
-    # place.
+    # `cut_range` may use up the reserved memory, so copy the key's item first. The second `put_collection` then changes
+    # that copy in place.
     put_collection(h, database, key, item, item.type, <char*>&trees, sizeof(trees), FORM_TREES)
     item = find(h, database, key)
     done = cut_range(h.versions, &trees, first, count)
@@ -628,7 +645,8 @@ cdef bint drop_range(Head* h, uint32_t database, Key key, uint64_t first, uint64
 
 
 # ----------------------------------------------------------------------------------------------------- TTLs of fields
-# Every member derives the changes to the keyspaces of field TTLs from other effects, so those changes are not recorded.
+# The functions in this section do not log their changes to the sorted sets that store field TTLs (`h.written = NULL`).
+# Every member derives those changes from the effect that causes them.
 
 cdef bint keep_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil:
     """Set or remove a field's expiry in the hash's sorted set of TTLs (`field_ends.pxd`), and update that set's expiry."""

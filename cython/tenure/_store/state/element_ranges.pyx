@@ -27,7 +27,7 @@ cdef bint is_within(void* context, Item* item) noexcept nogil:
 
 
 cdef bint remove_members(Versions* v, Trees* trees, uint64_t first, uint64_t count) noexcept nogil:
-    """Remove a range of a sorted set's elements from the set's tree that is ordered by member.
+    """Remove a range of elements from one of a sorted set's two trees: the one that is ordered by member.
 
     `first` and `count` are ranks in the order by score, so the range's items are scattered over the tree by member.
     """

@@ -29,7 +29,7 @@ cdef struct Walk:
     const char* packed          # the packed value; null: the collection is in trees, and `cursor` has the position
     ElementSpan spans[MAX_PACKED + 1]
     int32_t count
-    int32_t at                  # the position in `spans`; outside of 0 .. count - 1: past either end
+    int32_t at                  # the current index in `spans`; if below 0 or at least `count`, the walk is past an end
     Cursor cursor
 
 cdef inline uint32_t front_bytes(uint32_t type) noexcept nogil:
@@ -44,7 +44,8 @@ cdef uint64_t elements_count(const char* base, const Item* item) noexcept nogil
 cdef uint64_t elements_digest(const Item* item) noexcept nogil
 # Finds an element by its key without the sort prefix. False if there is none.
 cdef bint element_find(const char* base, const Item* item, Key key, Element* element) noexcept nogil
-# The collection's tree that is ordered by keys without the sort prefix; 0 if it is packed.
+# Returns the root of the collection's tree that is ordered by keys without the sort prefix; 0 if the collection is
+# packed.
 cdef uint32_t elements_tree(const Item* item) noexcept nogil
 # How many elements sort before `key`. `key` includes the sort prefix.
 cdef uint64_t elements_below(const char* base, const Item* item, Key key) noexcept nogil

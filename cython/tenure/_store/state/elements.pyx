@@ -91,7 +91,7 @@ cdef uint64_t elements_below(const char* base, const Item* item, Key key) noexce
 # ------------------------------------------------------------------------------------------------------------ walking
 
 cdef bint gather(Walk* w, const char* base, const Item* item) noexcept nogil:
-    """Begin a walk. For a packed collection, find the offsets of all elements and return True."""
+    """Initialise the iterator `w`. Returns whether the collection is packed, and if so fills `w.spans`."""
     cdef uint32_t at = PACKED_HEAD
     cdef int32_t i
     w.base = base

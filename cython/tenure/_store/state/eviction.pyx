@@ -1,6 +1,7 @@
 """Chooses the keys to evict: each round samples keys at random, and removes those that the policy ranks worst.
 
-Keys are sampled in short runs of neighbours, which share one descent of the tree and the node copies of their removal.
+Keys are sampled in short runs of neighbours. A run needs only one descent of the tree, and removals of neighbours share
+the nodes that copy-on-write creates.
 """
 
 from libc.stdint cimport UINT32_MAX, UINT64_MAX, uint32_t
@@ -28,8 +29,8 @@ cdef enum:
     SAMPLES = 256               # keys that one round samples
     # The most keys that one round evicts: about one per five samples, as in Redis by default.
     VICTIMS = 48
-    MAX_RUNS = 512              # the most runs that one round tries, in case most keys may not be evicted
-    # The most rounds in one call of `make_room` after a small write. They take about a millisecond.
+    MAX_RUNS = 512              # the most runs that one round samples; ends the search if few keys are evictable
+    # The most rounds in one call of `make_room` after a small write. That many rounds take about a millisecond.
     ROUNDS = 24
     MAX_ROUNDS = 192
     # `make_room` may do one more round per this many bytes of the preceding write, since a large write may displace
@@ -48,12 +49,15 @@ cdef struct Sample:
 
 cdef struct Candidates:
     # The keys of one database that may be evicted: all keys of `tree`, except for the reserved "tenure:" keys. In a
-    # tree that is ordered by key, those are the `gap` keys from the position `gap_at` on.
+    # tree that is ordered by key, the reserved keys are adjacent: `gap_at` is the rank of the first, and `gap` is their
+    # number.
     uint32_t tree
     uint64_t count
     uint64_t gap_at
     uint64_t gap
-    bint has_protected          # "tenure:" keys may be at any rank, because the tree is ordered by expiry
+    # Each sampled key must be checked for the prefix "tenure:". The tree is ordered by expiry, so reserved keys may be
+    # at any rank.
+    bint has_protected
     bint has_settings           # some keys may be in use by settings objects (settings_in_use.pxd)
 
 cdef extern from *:
@@ -106,7 +110,8 @@ cdef double evictable_share(const Root* root, uint32_t database, bint needs_ttl)
 cdef uint64_t evictable_bytes(const Root* root, Eviction eviction) noexcept nogil:
     """Estimate how many bytes of a state could be evicted.
 
-    The evictable share of the items is known exactly. Nodes and field TTLs are assumed to have the same share.
+    For each database, the fraction of its items' memory that is evictable is known exactly. The same fraction is
+    assumed for its tree nodes and field TTLs.
     """
     cdef double bytes = 0
     cdef uint32_t i
@@ -160,7 +165,10 @@ cdef uint32_t sample_run(
 
 
 cdef uint32_t sample(Store* s, Sample* into) noexcept nogil:
-    """Sample up to SAMPLES keys, and return their number. No run is taken twice; in a small store all runs are taken."""
+    """Sample up to SAMPLES keys, and return their number.
+
+    Keys are taken in runs of RUN neighbours. No run is taken twice; in a small store all runs are taken.
+    """
     cdef Candidates candidates[<int>OWN_DATABASE]
     cdef uint64_t runs = 0, run, first, step
     cdef uint32_t database, count = 0, _tried
@@ -184,7 +192,10 @@ cdef uint32_t sample(Store* s, Sample* into) noexcept nogil:
 
 
 cdef uint64_t coprime_step(uint64_t runs, uint64_t random) noexcept nogil:
-    """Return a stride that visits every run before it repeats one, and that spreads even a few visits over the whole range.
+    """Return a random stride for stepping through the indexes 0 .. runs - 1, modulo `runs`.
+
+    The stride is coprime to `runs`, so every index is visited before one repeats. It is also large enough to spread
+    even a few visits over the whole range.
     """
     cdef uint64_t step = runs // 32 + random % (runs // 64 + 1), a = 0, b
     while a != 1:
@@ -256,7 +267,8 @@ cdef bint make_room(Store* s, int64_t now_ms) noexcept nogil:
     cdef uint32_t count, victims, _round
     cdef bint goes_on
     cdef uint64_t max_entry_bytes, written = s.entry.size - min(s.write_begins_at, s.entry.size)
-    # Eviction is starting. Record the store's size, since a new leader may have loaded far more than its memory limit.
+    # Eviction is starting. Record the store's size, which may raise the bound at which writes are refused
+    # (`kept_states_limit`): a new leader may have loaded far more than its memory limit.
     if not s.can_evict and s.eviction.databases:
         # relaxed: other threads read `former_bytes` only as a statistic
         store_word(&s.former_bytes, max(s.former_bytes, head_bytes(s.versions)), RELAXED)
@@ -300,5 +312,6 @@ cdef void take_reads(Store* s, int64_t now_ms) noexcept nogil:
         uses_look_up(&s.uses, s.reads, 0)
         read_log_drain(s.reads, take_read, &s.unshared_reads)
         uses_read(&s.uses, s.unshared_reads.data + before, s.unshared_reads.size - before)
-        # Bound the records that wait to be sent to other members. The host takes them often, so few are lost.
+        # Drop the read records beyond READ_SLOTS that wait to be sent to other members. The host fetches the records
+        # often, so few are lost.
         s.unshared_reads.size = min(s.unshared_reads.size, <size_t>READ_SLOTS)

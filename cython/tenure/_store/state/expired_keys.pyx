@@ -1,4 +1,4 @@
-"""Counts expired and live keys by their ranks in the two trees of a database."""
+"""Counts expired and live keys by their ranks in a database's two trees: one ordered by key, one by expiry."""
 
 from tenure._store.tree.node cimport BY_KEY, FRONT_BYTES, item_key
 from tenure._store.tree.space cimport swapped64

@@ -33,7 +33,7 @@ cdef int64_t first_field_end(const char* base, const Item* ends, Key* field) noe
 
 cdef uint64_t expired_fields_count(const char* base, const Item* ends, int64_t time_ms) noexcept nogil:
     cdef uint64_t later = swapped64(<uint64_t>time_ms + 1)
-    # The set's own expiry is that of its first field. If the set has not expired, no field has.
+    # The sorted set `ends` has the expiry of its earliest field. If that time has not come, no field has expired.
     if ends == NULL or memcmp(item_content(ends), &later, FRONT_BYTES) >= 0:
         return 0
     return elements_below(base, ends, Key(<const char*>&later, FRONT_BYTES))

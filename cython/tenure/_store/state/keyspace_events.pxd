@@ -14,7 +14,7 @@ from tenure._store.state.effects cimport Head
 from tenure._store.tree.node cimport Key, Root
 
 cdef enum EventFlag:
-    # Bits, in the order of LETTERS in keyspace_events.pyx.
+    # One bit for each letter of `notify-keyspace-events`, in the order of LETTERS in keyspace_events.pyx.
     NOTIFY_BY_KEY = 1 << 0      # K: publish to a channel that is named after the key
     NOTIFY_BY_EVENT = 1 << 1    # E: publish to a channel that is named after the event
     NOTIFY_GENERIC = 1 << 2
@@ -32,7 +32,8 @@ cdef enum EventFlag:
 
 # Parses the setting's letters into flags. Returns False if a letter is unknown.
 cdef bint event_flags_read(Key letters, uint32_t* event_flags) noexcept nogil
-# Returns the flags of the setting that is stored in a state, for `Head.event_flags`; 0: no events are emitted.
+# Returns the `EventFlag` bits of a state's `notify-keyspace-events` setting, for `Head.event_flags`; 0: no events are
+# emitted.
 cdef uint32_t event_flags_in(const char* base, const Root* root) noexcept nogil
 cdef Key event_flags_letters(const char* base, const Root* root) noexcept nogil
 cdef bint event_flags_set(Head* h, Key letters) noexcept nogil  # stores the setting as an effect; False if that fails

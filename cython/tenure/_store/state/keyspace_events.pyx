@@ -97,7 +97,8 @@ cdef bint put_key_events(Head* h, uint32_t event_class, const char* event, const
     """Emit the events for one key that a command changed. `first` is the command's first change to that key."""
     cdef const Item* item = key_find(h.versions.base, &h.versions.head, first.database, first.key)
     cdef bint expires = item != NULL and end_of(item) != NEVER and strcmp(event, b"set") == 0
-    cdef bint is_new = not first.existed or strcmp(event, b"restore") == 0      # RESTORE deletes the key that it replaces
+    # RESTORE deletes the key that it replaces, so a restored key always counts as new.
+    cdef bint is_new = not first.existed or strcmp(event, b"restore") == 0
     if item == NULL:
         # A collection that lost its last element gets the command's event and `del`. A key deleted as a whole gets only
         # `del`.
@@ -110,7 +111,10 @@ cdef bint put_key_events(Head* h, uint32_t event_class, const char* event, const
 
 
 cdef inline bint continues(const KeyChange* change, const KeyChange* previous) noexcept nogil:
-    """Whether two consecutive changes share one event. A key that MSET names twice gets two events."""
+    """Whether two consecutive changes share one event, because they change the same key.
+
+    The exception is a string that is set twice: a key that MSET names twice gets two events.
+    """
     return change.database == previous.database and keys_equal(change.key, previous.key) and not (
         change.effect == EFFECT_STRING and previous.effect == EFFECT_STRING)
 

@@ -28,9 +28,11 @@ from tenure._store.state.store cimport Store
 
 # Reads the level from the state. Call it when this member begins to lead.
 cdef void level_load(Store* store) noexcept nogil
-# Updates the level from the members' builds, and sets `Head.kinds`. Call it between entries.
+# Updates the level from the kinds of effects that the members' builds know, and copies it to `Head.kinds`. Call it
+# between log entries.
 cdef void level_follow(Store* store, const Builds* builds, int64_t now_ms) noexcept nogil
-# Records a level without a trial, in an atomic write of its own. Only for a state that no group's leader has written to.
+# Sets the level to `reached` without a trial period, and records it in an atomic write of its own. Use it only on a
+# state that was never written to by the leader of a group.
 cdef void level_set(Store* store, uint32_t reached) noexcept nogil
 # Adds the level's record to the entry's last atomic write, if the record is outdated or a trial is running. Call it before
 # the entry is handed to the log.

@@ -26,7 +26,8 @@ LEVEL_KEY.bytes, LEVEL_KEY.size = b"\0level", 6
 cdef Level recorded(const Store* s) noexcept nogil:
     """Return the level that is recorded in the head, or all zeros without a record.
 
-    A recorded trial counts only if no write came after the record. A later write means that an older build has led since.
+    The trial of a higher level is returned only if no write came after the record. During a trial this build rewrites
+    the record in every entry, so a later write means that an older build has led since.
     """
     cdef const Item* item = key_find(s.versions.base, &s.versions.head, OWN_DATABASE, LEVEL_KEY)
     cdef Level level

@@ -1,4 +1,4 @@
-"""The memory limit, the eviction policy and the evictable databases: as a member was started, and as the group changed them.
+"""The memory limit, the eviction policy and the evictable databases: start-up values, and replicated changes.
 
 A change is stored with the value that the leader was started with, and applies only to members that were started with that
 value. So a change survives restarts and new leaders, but an operator can override it by starting with another value.
@@ -33,19 +33,19 @@ cdef enum MemorySetting:
     MEMORY_SETTINGS = 3
 
 cdef enum CacheMark:
-    MARK_BY_DEFAULT = 0         # mark the database as evictable, but keep any protection
+    MARK_BY_DEFAULT = 0         # mark the database as evictable; one that is protected from eviction stays protected
     MARK_EVICTABLE = 1          # mark the database as evictable, and remove any protection
     MARK_PROTECTED = 2
 
 cdef struct Marks:
-    uint32_t evictable          # a bit for each database that may be evicted besides the chosen ones
+    uint32_t evictable          # a bit for each database that a cache marked as evictable; adds to SETTING_DATABASES
     uint32_t never              # a bit for each protected database, which no other setting can make evictable
 
 cdef struct MemorySettings:
     uint64_t values[3]          # the settings' values, indexed by MemorySetting
     Marks marks
-    # Whether a host (the runtime of a group's member) has set these settings. A store without a host ignores the group's
-    # changes, and evicts nothing.
+    # Whether a host (the runtime of a group's member) has set these settings. A store without a host ignores the
+    # changes of settings that are stored in the state, and evicts nothing.
     bint is_hosted
 
 cdef struct Eviction:
@@ -60,8 +60,8 @@ cdef const char* policy_name(uint64_t policy) noexcept nogil
 cdef bint memory_settings_in(
     const char* base, const Root* root, const MemorySettings* started, MemorySettings* current) noexcept nogil
 cdef Eviction eviction_of(const MemorySettings* settings) noexcept nogil
-# Returns the evictable databases to report to clients, a bit for each. The result is 0 if a policy applies to all
-# databases.
+# Returns the evictable databases to report to clients, a bit for each. The result is 0 if all databases are evictable
+# and SETTING_DATABASES names none.
 cdef uint32_t listed_databases(const MemorySettings* settings) noexcept nogil
 
 # These change the stored settings through effects (effects.pxd), and return False if an effect fails.

@@ -39,9 +39,10 @@ cdef const char* policy_name(uint64_t policy) noexcept nogil:
 
 
 cdef bint read_record(const char* base, const Root* root, const MemorySettings* started, Record* record) noexcept nogil:
-    """Read the stored changes into `record`.
+    """Read the stored changes of the memory settings into `record`.
 
-    Changes that do not apply to this member are left out. Returns False if there were any such changes.
+    A change applies only if this member was started with the same value as the leader that stored it. Changes that do
+    not apply are left out. Returns False if there were any such changes.
     """
     cdef const Item* item = key_find(base, root, OWN_DATABASE, RECORD_KEY)
     cdef uint64_t changed, before, value
@@ -155,9 +156,10 @@ cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySe
 
 
 cdef bint drop_earlier_mark(Head* h, const MemorySettings* started, uint32_t bit) noexcept nogil:
-    """Clear a database's "evictable" mark in the record of release 01a181e4, so that its leaders stop evicting there.
+    """Clear a database's "evictable" mark in `Record.marked`, where release 01a181e4 stored such marks.
 
-    The last such mark stays: without any mark, the eviction policy would apply to all databases.
+    A leader that runs that release then stops evicting from the database. But the only remaining mark is not cleared:
+    without any mark, the eviction policy would apply to all databases.
     """
     cdef Record record
     read_record(h.versions.base, &h.versions.head, started, &record)
@@ -178,7 +180,7 @@ cdef bint mark_database(Head* h, const MemorySettings* started, uint32_t databas
 
 
 cdef bint drop_outdated_changes(Head* h, const MemorySettings* started) noexcept nogil:
-    """Delete the stored changes that do not apply to this member.
+    """Delete the stored changes of settings that do not apply, because this member was started with other values.
 
     Otherwise a forgotten change would apply again if the members were restarted with their earlier setting.
     """

@@ -61,7 +61,10 @@ cdef bint is_due(const Store* s) noexcept nogil:
 
 
 cdef void mark(Store* s) noexcept nogil:
-    """Start the wait for the next sweep: record the version and the time from which sessions count as idle."""
+    """Start the wait for the next sweep, by recording the current time and version.
+
+    That sweep treats a session as idle if it has not changed since this version.
+    """
     memset(&s.sweep, 0, sizeof(Sweep))
     s.sweep.version = s.versions.head.version
     s.sweep.marked_ms = s.head.now_ms

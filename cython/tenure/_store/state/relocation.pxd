@@ -21,7 +21,8 @@ from tenure._store.tree.versions cimport Versions
 cdef struct Bookmark:
     # Where a walk continues. The position is a key, since ranks and addresses change between two steps.
     Vec[char] key
-    # The walk is in the secondary index, which is ordered by expiry or by score and shares the key tree's items.
+    # Whether the walk has finished the tree by key, and is in the second tree. That tree is ordered by expiry or by
+    # score, and shares the first tree's items.
     bint in_second_tree
 
 cdef struct Relocation:

@@ -17,7 +17,7 @@ from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_se
 from tenure._store.tree.versions cimport blob_of_item, is_fresh, retire_item, retire_node, versions_note_copy, versions_ready
 
 cdef enum:
-    COPY_COST = 4               # the budget that copying a block costs, in addition to its bytes
+    COPY_COST = 4               # each copied block costs this much of `Relocation.budget`, plus 1 per BYTES_PER_COST
     BYTES_PER_COST = 64
     # The most root-to-leaf paths that moving one item can change. An element is in up to two trees (by key and by
     # score), and so is its collection (by key and by expiry).
@@ -84,7 +84,7 @@ cdef void relink(Relocation* r, Versions* v, uint32_t* root, Cursor* c, int32_t 
 
 
 cdef void move_path(Relocation* r, Versions* v, uint32_t* root, Cursor* c) noexcept nogil:
-    """Copy the nodes and separator keys on the path to the cursor's leaf out of any draining slabs."""
+    """On the path from the root to the cursor's leaf, move each node and separator key that is in a draining slab."""
     cdef Item* separator
     cdef int32_t depth
     for depth in range(c.depth):
@@ -98,7 +98,10 @@ cdef void move_path(Relocation* r, Versions* v, uint32_t* root, Cursor* c) noexc
 
 
 cdef Item* move_item(Relocation* r, Versions* v, uint32_t* first, uint32_t* second, Cursor* c) noexcept nogil:
-    """Replaces the cursor's item in the tree `first`, and in `second` unless that is null. Returns the copy."""
+    """Replace the cursor's item by a copy in the tree `first`, and in `second` unless that is null.
+
+    Returns the copy.
+    """
     cdef Item* item = cursor_item(c)
     cdef Item* copy = copy_item(r, v, item)
     cdef Cursor other
@@ -117,7 +120,7 @@ cdef inline Key key_of(const Bookmark* mark) noexcept nogil:
 
 
 cdef void remember(Bookmark* mark, const Cursor* c) noexcept nogil:
-    """Save the cursor's key in the bookmark. Without memory, the walk of this tree begins again."""
+    """Save the cursor's key in the bookmark. If that allocation fails, the next step walks this tree from its start."""
     cdef Key key = item_key(cursor_item(c), c.nodes[0].shape)
     mark.key.clear()
     mark.key.append(key.bytes, key.size)
@@ -131,7 +134,7 @@ cdef inline void rewind(Bookmark* mark, bint in_second_tree) noexcept nogil:
 cdef bint visit_item(Relocation* r, Versions* v, uint32_t* first, uint32_t* second, Cursor* c) noexcept nogil:
     """Move the cursor's item and its contents out of draining slabs.
 
-    Returns False if the item is a collection and the step ended inside it.
+    Returns False if the item is a collection and the step ended before all its elements were visited.
     """
     cdef const Item* item = cursor_item(c)
     cdef Trees before, trees
@@ -191,8 +194,9 @@ cdef bint walk_both(Relocation* r, Versions* v, uint32_t* first, uint32_t* secon
 cdef bint relocation_step(Relocation* r, Versions* v, int64_t budget) noexcept nogil:
     cdef Database* d
     r.budget = budget
-    # Blocks born from `floor` on are changed in place. The savepoint of a request that changed nothing may have raised
-    # `floor` above the head's version, and the nodes that this step copies must be changeable in place.
+    # Only blocks created at version `floor` or later are changed in place, and the nodes that this step copies must be
+    # among them. So lower `floor`: the savepoint of a request that changed nothing may have raised it above the head's
+    # version.
     v.floor = min(v.floor, v.head.version)
     while r.keyspace < KEYSPACES:
         d = &v.head.databases[r.keyspace]

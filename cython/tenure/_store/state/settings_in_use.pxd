@@ -14,7 +14,7 @@ from tenure._store.tree.versions cimport Versions
 
 cdef enum:
     NOTICE_PREFIX_BYTES = 13
-    NOTICE_KEY_BYTES = 1028     # no lock has a longer key
+    NOTICE_KEY_BYTES = 1028     # the buffer size for a notice's key; a notice is a lock, and no lock has a longer key
 
 
 cdef inline bint has_settings_in_use(const Versions* v) noexcept nogil:

@@ -1,4 +1,4 @@
-"""The memory of one state, without what only older states use."""
+"""Measures the memory of one state of the store. Memory that only older states still use is not counted."""
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -20,5 +20,5 @@ cdef inline uint64_t head_bytes(const Versions* v) noexcept nogil:
 
     Eviction goes by this number, because removing keys cannot free what readers keep.
     """
-    # `min`, because `state_bytes` counts a value that several copied keys share once for each of those keys
+    # `state_bytes` can exceed the memory in use: if copied keys share a value, it counts that value once for each key.
     return min(state_bytes(&v.head), v.space.in_use)

@@ -1,4 +1,4 @@
-"""The store of one group on one member: the state, and, on a leader, what has been decided and is on its way through the log.
+"""The store of one group on one member: the committed state and, on a leader, the uncommitted changes.
 
     committed ... sealed entries, in the log ... the entry that is being written ... head
 
@@ -48,7 +48,8 @@ cdef struct Deduplication:
     uint64_t number
     uint64_t below
     Savepoint before
-    uint8_t paused_language     # the format (`LanguageName`) of the wrapped request, while that request is paused
+    # While the request inside the deduplication wrapper is paused: that request's format (`LanguageName`).
+    uint8_t paused_language
     uint8_t repeated            # the client has marked the request as resent
 
 cdef struct Sweep:
@@ -81,11 +82,12 @@ cdef struct Store:
     uint64_t max_bytes          # the memory limit in force; see `store_is_full`
     Eviction eviction           # the eviction policy and databases in force
     bint can_evict              # eviction can free memory: its last run met the memory limit, or still had keys to evict
-    # The store's size when the memory limit took effect. Lowered whenever the memory in use falls below this size.
+    # The store's size when the memory limit took effect, which may be far above that limit; `kept_states_limit` allows
+    # for it. Lowered whenever the memory in use falls below this size.
     uint64_t former_bytes
     ReadLog* reads              # the keys that this process has read, for eviction
     Vec[uint64_t] unshared_reads    # records from `reads` that have not been sent to the other members yet
-    uint64_t term               # the term in which this member evaluates; 0 = it does not evaluate
+    uint64_t term               # the term in which this member executes requests as the leader; 0: it executes none
     uint64_t last_index         # the index of the last entry that the log accepted from this store
     size_t write_begins_at      # where the current atomic write begins in `entry`
     size_t request_begins_at    # where the current request begins in `entry`
@@ -96,7 +98,7 @@ cdef struct Store:
     Deduplication dedup
     Sweep sweep
     Level level                 # which kinds of effects the group may write, as this leader sees it (level.pxd)
-    bint level_differs          # `level` differs from its record in the head
+    bint level_differs          # `level` differs from the level that is stored in the head, and is still to be written
     int64_t level_differs_ms    # since when `level_differs` has been set
     Vec[Listener] listeners
     uint32_t holders            # the store's reference count; the host and each reader have a reference
@@ -125,7 +127,7 @@ cdef Store* store_retain(Store* store) noexcept nogil
 # Drops a reference, on any thread. Dropping the last reference frees the store.
 cdef void store_release(Store* store) noexcept nogil
 
-# ---- any member
+# ---- functions for any member, leader or follower
 
 # Applies a committed entry. Call it in log order. If this store evaluated the entry in the current term, the entry's state
 # exists already, and is only published.
@@ -136,7 +138,7 @@ cdef size_t store_apply_together(
     Store* store, const Committed* entries, size_t count, int64_t deadline_ns, uint64_t* versions) noexcept nogil
 cdef uint64_t store_digest(const Store* store) noexcept nogil      # the digest of the state after all applied entries
 
-# Returns the current group's time. It may be later than the time logged in the state, so a reader can tell that a key has
+# Returns the group's time now. That may be later than the time logged in the state, so a reader can tell that a key has
 # expired since. Any thread may call this function.
 cdef int64_t store_time_ms(const Store* store) noexcept nogil
 cdef int64_t group_time_ms(const Shared* shared) noexcept nogil  # like `store_time_ms`, in any process that maps the store
@@ -146,22 +148,23 @@ cdef void store_set_clock(Store* store, int64_t ahead_ns) noexcept nogil
 cdef inline int64_t date_of(const Root* root, int64_t time_ms) noexcept nogil:
     return time_ms + root.offset_ms
 
-# Updates the memory settings in force from the head. Returns False if the head has changes of the settings that do not
-# apply to this member (memory_settings.pxd).
+# Reloads the memory limit and the eviction settings from the head. Returns False if the head stores changes of these
+# settings that do not apply to this member (memory_settings.pxd).
 cdef bint store_follow_settings(Store* store) noexcept nogil
 
-# Returns the memory limit in force, or less if large values would exhaust the address space first. A large value takes up
-# to twice its size in addresses.
+# Returns the memory limit in force, or less if large values would exhaust the address space first. A large value takes
+# up to twice its size in address space; `unusable` is the address space wasted so far.
 cdef inline uint64_t reachable_limit(uint64_t max_bytes, uint64_t addresses, uint64_t unusable) noexcept nogil:
     return min(max_bytes, max(max_bytes, addresses // 8 * 7, unusable + 1) - unusable)
 
 cdef inline uint64_t store_limit(const Store* s) noexcept nogil:
     return reachable_limit(s.max_bytes, s.space.addresses, s.space.unusable)
 
-# Returns the memory in use beyond which even an evicting store is full. Eviction cannot free the old states that readers
-# keep, so this bound stops their growth.
+# Returns the memory use above which the store counts as full even though it can evict keys. Eviction cannot free the
+# old states that readers keep, so this bound stops their growth.
 cdef uint64_t kept_states_limit(uint64_t max_bytes, uint64_t former_bytes) noexcept nogil
-# Does a bounded step of freeing, and of returning memory to the system. Returns True if there is more to do.
+# Frees a bounded number of blocks that no reader needs, and does a step of returning memory to the system. Returns True
+# if there is more to do.
 cdef bint store_tidy(Store* store, uint32_t limit) noexcept nogil
 
 cdef bint store_listen(Store* store, const Listener* listener) noexcept nogil
@@ -169,7 +172,7 @@ cdef void store_listen_no_more(Store* store, const void* self) noexcept nogil
 # Notifies the listeners that a snapshot replaced the state, so that any key may have changed.
 cdef void store_replaced(Store* store) noexcept nogil
 
-# ---- a leader
+# ---- functions for the leader only
 
 # Begins to evaluate requests as the leader. All entries of earlier terms must have been applied.
 cdef void store_lead(Store* store, uint64_t term, uint64_t applied) noexcept nogil
@@ -178,7 +181,8 @@ cdef void store_follow(Store* store) noexcept nogil
 # Keeps the date (the group's Unix time) close to the voters' wall clocks, which show `wall_ms` at the group's time
 # `now_ms`. Once those clocks have differed from the date for a minute, a separate atomic write corrects the date.
 cdef void store_follow_date(Store* store, int64_t now_ms, int64_t wall_ms) noexcept nogil
-# Begins an atomic write at the group's time. Its changes are logged together, and `store_undo` reverts all of them.
+# Begins an atomic write at the group's time `now_ms`, and takes a savepoint in `into` unless that is null. The write's
+# changes are logged together, and `store_undo` reverts all of them.
 cdef void store_atomic_write(Store* store, int64_t now_ms, Savepoint* into) noexcept nogil
 cdef void store_undo(Store* store, const Savepoint* to) noexcept nogil
 # Whether the current atomic write has changed anything.
@@ -195,7 +199,7 @@ cdef bint store_expire_field(Store* store, uint32_t database, Key key, Key field
 # Removes the first `count` expired fields of a hash and emits their event. If these are all its fields, the key is dropped
 # with one effect.
 cdef bint store_expire_fields(Store* store, uint32_t database, Key key, uint64_t count) noexcept nogil
-# Logs the current group's time, if a key of the database has expired since the time that was last logged. The head's
+# Logs the group's current time, if a key of the database has expired since the time that was last logged. The head's
 # `time_ms` then tells which keys are live, without a clock. Returns False without memory.
 cdef bint store_confirm_expiries(Store* store, uint32_t database) noexcept nogil
 # Undoes the last request if that request made the entry too large, and the entry also has earlier requests. Returns whether

@@ -61,16 +61,18 @@ cdef extern from *:
     bint let_go(uint32_t* holders) noexcept nogil
 
 cdef enum:
-    # From this size on, an entry's buffer is handed to the log; a smaller entry is faster to copy.
+    # From this size on, the log takes over an entry's buffer without a copy. A smaller entry is faster to copy.
     LARGE_ENTRY_BYTES = 65536
-    DATE_TOLERANCE_MS = 200     # how far the voters' median wall clock may differ from the date before the date is moved
-    # How long the wall clocks must differ from the date before it is moved. A clock that is soon corrected moves nothing.
+    # The date (the group's Unix time) is corrected only if the voters' median wall clock differs by more than this.
+    DATE_TOLERANCE_MS = 200
+    # How long that difference must last before the date is corrected. So a briefly wrong wall clock has no effect.
     DATE_TIMEOUT_MS = 60000
-    # `kept_states_limit` is KEPT_STATES times the memory limit, plus KEPT_BYTES.
+    # Even a store that can evict is full above KEPT_STATES times the memory limit (or `Store.former_bytes`, if larger),
+    # plus KEPT_BYTES (`kept_states_limit`). The excess is for old states that readers keep.
     KEPT_STATES = 3
     KEPT_BYTES = 128 << 20
-    # While expired keys await removal, but at most this many, `will_have_room` lets writes exceed the memory limit.
-    # About this many keys are removed along with one request.
+    # If between 1 and this many expired keys await removal, `will_have_room` lets writes exceed the memory limit. About
+    # this many keys are removed along with one request.
     SHORT_BACKLOG = 800
     EXPIRED_SAMPLES = 16
     NODE_BYTES_PER_KEY = 32     # an estimate of the node memory for one key, in the key tree and the expiry tree together
@@ -149,8 +151,8 @@ cdef uint64_t estimate_expired_bytes(const Store* s, uint32_t database, uint64_t
 cdef bint will_have_room(const Store* s) noexcept nogil:
     """Whether the memory above the limit will soon be freed without eviction.
 
-    That is so if the memory belongs to expired keys, or to removed keys that no long read, such as a snapshot, keeps. The
-    next passes of the member's loop free both.
+    That is so if the memory belongs to expired keys, or to keys that are already removed and not kept by a long read
+    such as a snapshot. The next passes of the member's loop free both.
 
     Very large writes outrun the removal of small keys. So with a long backlog of expired keys, the store may exceed the
     memory limit only by as much as those keys are estimated to take.
@@ -366,8 +368,8 @@ cdef void store_atomic_write(Store* s, int64_t now_ms, Savepoint* into) noexcept
     s.write_begins_at = s.entry.size
     if into != NULL:
         versions_save(s.versions, into)
-        # Keep the request's savepoint for `store_withdraw`. Only a request with a savepoint can log much more than its own
-        # size, so reusing that savepoint spares all other requests the cost of taking one.
+        # Keep a copy of the savepoint, so that `store_withdraw` can undo this request if it makes the entry too large.
+        # No savepoint is taken just for that: a request without one cannot log much more than its own size.
         if s.entry.size and s.entry.size == s.request_begins_at and not s.can_withdraw:
             s.before_request = into[0]
             s.can_withdraw = True
@@ -377,8 +379,8 @@ cdef void store_undo(Store* s, const Savepoint* to) noexcept nogil:
     if s.term == 0:
         return                  # leadership ended while the request was paused, so the head is already rolled back
     versions_return(s.versions, to)
-    # Blocks born from `floor` on are changed in place (tree/versions.pxd). If `floor` falls to the version of
-    # `before_request`, that savepoint's state may be overwritten, and cannot be restored.
+    # Blocks created at version `floor` or later are changed in place (tree/versions.pxd). If `floor` falls to the
+    # version of `before_request`, that savepoint's state may be overwritten, and cannot be restored.
     s.can_withdraw = s.can_withdraw and to.floor > s.before_request.root.version
     s.entry.size = s.write_begins_at
     s.head.begun = False
@@ -431,9 +433,9 @@ cdef inline bint copy_into(Vec[char]* copy, Key* bytes) noexcept nogil:
 
 cdef inline bint put_expiry_event(
         Store* s, uint32_t event_class, const char* event, uint32_t database, Key key, uint32_t field_size) noexcept nogil:
-    """Emit an event of an expiry, unless the log would refuse the removal together with its events.
+    """Emit a keyspace event for an expired key or field, unless the events would make the log entry too large.
 
-    An expiry has up to four events, and each repeats the key.
+    The key may be logged five times: once in the removal, and once in each of up to four events.
     """
     return 5 * <uint64_t>key.size + field_size > s.head.max_value_size or put_event(&s.head, event_class, event, database, key)
 
@@ -442,7 +444,8 @@ cdef bint store_expire_field(Store* s, uint32_t database, Key key, Key field) no
     cdef size_t noted = s.head.changed.size
     cdef bint done = put_expiry_event(s, NOTIFY_HASH, b"hexpired", database, key, field.size) and drop_element(
         &s.head, database, key, field)
-    s.head.changed.size = min(noted, s.head.changed.size)       # do not emit this expiry's keyspace events twice
+    # Forget the change that the removal added to `changed`, or its keyspace events would be emitted twice.
+    s.head.changed.size = min(noted, s.head.changed.size)
     s.expired_fields += done
     return done
 
@@ -451,7 +454,8 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
     cdef const char* base = s.versions.base
     cdef size_t noted = s.head.changed.size
     cdef uint64_t left = count
-    cdef Vec[char] key_copy, field_copy     # copies, since each removal may free the items that the names point into
+    # copies, since each removal may free the items that `key` and `field` point into
+    cdef Vec[char] key_copy, field_copy
     cdef Key field = Key(NULL, 0)
     cdef bint is_whole = count == elements_count(base, key_find(base, &s.versions.head, database, key))
     if not is_whole:
@@ -466,7 +470,8 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
         first_field_end(base, field_ends_find(base, &s.versions.head, database, key), &field)
         done = copy_into(&field_copy, &field) and drop_element(&s.head, database, key, field)
         left -= 1
-    s.head.changed.size = min(noted, s.head.changed.size)       # do not emit this expiry's keyspace events twice
+    # Forget the changes that the removals added to `changed`, or their keyspace events would be emitted twice.
+    s.head.changed.size = min(noted, s.head.changed.size)
     s.expired_fields += count if done else 0
     key_copy.release()
     field_copy.release()
@@ -474,7 +479,10 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
 
 
 cdef void dismiss_waiters(Store* s, Key key) noexcept nogil:
-    """If the expiring key is a lock, drop the requests of its holder's process from the lock's queue; see locks.pxd."""
+    """If the expiring key is a lock, cancel the requests that the holder's process has queued for that lock.
+
+    A process that lets a lock expire has probably stalled; see locks.pxd.
+    """
     cdef uint32_t note_offset = 24
     if key.size < 4 or memcmp(key.bytes, b"lock", 4) != 0:
         return
@@ -489,7 +497,8 @@ cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
     if database == OWN_DATABASE and s.head.blocked.waiters.size:
         dismiss_waiters(s, key)
     cdef bint fits = put_expiry_event(s, NOTIFY_EXPIRED, b"expired", database, key, 0) and drop_key(&s.head, database, key)
-    s.head.changed.size = min(noted, s.head.changed.size)       # do not emit this expiry's keyspace events twice
+    # Forget the change that the removal added to `changed`, or its keyspace events would be emitted twice.
+    s.head.changed.size = min(noted, s.head.changed.size)
     s.expired_keys += fits and database != OWN_DATABASE
     return fits
 

@@ -32,12 +32,13 @@ cdef struct UseShard:
 cdef struct Uses:
     uint32_t databases          # a bit for each database that is tracked
     bint by_frequency
-    const Versions* versions    # the store's states; the head's number of keys bounds the table's size
+    const Versions* versions    # the store's states; the number of keys in the newest one limits this table's growth
     int64_t now_ms              # the group's time
     int64_t begun_ms            # when tracking began; 0 until the next `uses_set_clock`
     uint64_t random
     uint32_t written            # the hash of the key that was written last
-    uint64_t written_version    # the version of that write; further changes of the key in the same version do not count
+    # the version of the last write; all changes of that key in a row, within this version, count as one use
+    uint64_t written_version
     uint32_t looked_up          # the hash of the key that a write command has looked up but not yet changed; 0: none
     UseShard shards[USE_SHARDS]
 
@@ -55,9 +56,10 @@ cdef inline void uses_set_clock(Uses* u, int64_t now_ms) noexcept nogil:
 
 
 cdef inline void uses_look_up(Uses* u, ReadLog* reads, uint32_t hash) noexcept nogil:
-    """Note that a writing command looked up the key with this hash; 0 notes no key.
+    """Note that a write command looked up the key with this hash, so that a lookup plus a write counts as one use.
 
-    The lookup counts as a read at the next call, unless the key is written before then.
+    The next call adds the lookup to `reads`, unless the key is written before then. A `hash` of 0 only adds the
+    previous lookup.
     """
     if u.looked_up:
         read_log_add(reads, u.looked_up, 1)
@@ -75,8 +77,8 @@ cdef void uses_written(Uses* u, uint32_t hash, bint is_new) noexcept nogil
 cdef void uses_forget(Uses* u, uint32_t hash) noexcept nogil
 cdef void uses_set(Uses* u, uint32_t hash, int64_t idle_ms, uint32_t frequency) noexcept nogil
 
-# Prefetches a hash's home slot. With `whole`, prefetches all slots that the hash may take, since inserting a new hash reads
-# them all.
+# Prefetches the first slot that a lookup of `hash` probes. With `whole`, prefetches all slots that the hash may take,
+# since inserting a new hash reads them all.
 cdef void uses_prefetch(const Uses* u, uint32_t hash, bint whole) noexcept nogil
 # Returns the time since a key's last use. `frequency` receives Redis's logarithmic counter, or 0 without `by_frequency`.
 cdef int64_t uses_idle_ms(const Uses* u, uint32_t hash, uint32_t* frequency) noexcept nogil

@@ -14,7 +14,7 @@ cdef enum:
     FETCHED_AHEAD = 8           # how many records ahead `uses_read` prefetches
     FIRST_CAPACITY = 64
     HOME_BITS = 26              # bits 0-25 of a hash choose the first slot to probe, and bits 26-31 the shard
-    FIRST_FREQUENCY = 5         # a new key's frequency, so that it outlives keys that have not been used for minutes
+    FIRST_FREQUENCY = 5         # a new key's LFU counter; above 0, so that the key outlives keys unused for minutes
     LOG_FACTOR = 10
     MAX_CORRECTION_MS = 86400000
 
@@ -26,7 +26,7 @@ cdef inline uint32_t stamp_of(const Uses* u, int64_t at_ms, uint32_t frequency) 
 
 
 cdef inline int64_t idle_ms_of(const Uses* u, uint32_t stamp) noexcept nogil:
-    """Return the time since a stamp.
+    """Return the milliseconds since the time of last use that `stamp` encodes (`Use.stamp`).
 
     Stamps wrap around after 194 days or more. A stamp from the near future means that the clock was corrected, and gives 0.
     """
@@ -88,7 +88,10 @@ cdef void insert(const Uses* u, UseShard* shard, Use use) noexcept nogil:
 
 
 cdef bint may_grow(const Uses* u, const UseShard* shard) noexcept nogil:
-    """Whether a shard may double: only below about three slots per key, so hashes of deleted keys cannot pile up."""
+    """Whether a shard may double its capacity.
+
+    Growth stops at about three slots per existing key, so that hashes of deleted keys cannot pile up.
+    """
     cdef uint64_t keys = 0
     cdef uint32_t database
     for database in range(<uint32_t>OWN_DATABASE):
@@ -98,7 +101,10 @@ cdef bint may_grow(const Uses* u, const UseShard* shard) noexcept nogil:
 
 
 cdef void grow(const Uses* u, UseShard* shard) noexcept nogil:
-    """Double a shard's capacity. Without memory, the shard keeps its size and forgets more keys."""
+    """Double a shard's capacity.
+
+    If the allocation fails, the shard keeps its size, and overwrites old entries sooner.
+    """
     cdef UseShard old = shard[0]
     cdef uint32_t capacity = max(2 * old.capacity, <uint32_t>FIRST_CAPACITY), i
     cdef Use* slots = <Use*>calloc(capacity, sizeof(Use))
