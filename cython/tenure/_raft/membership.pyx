@@ -73,7 +73,7 @@ from tenure._raft.types cimport (
 # ------------------------------------------------------------------------------------------------------------ proposing
 
 cdef int32_t refusal(const Raft* r, const ConfChange* change) noexcept nogil:
-    """Return the Code that forbids proposing this change now, or OK."""
+    """Return the error code for why this change of membership may not be proposed now, or OK if it may be."""
     if r.config.disable_change_validation:
         return OK
     if r.pending_change_index > r.log.applied and guard_on(r.config.guards_off, GUARD_ONE_CHANGE):
@@ -138,7 +138,7 @@ cdef int propose_change(Raft* r, const ConfChange* change, uint64_t* index, int3
 # ------------------------------------------------------------------------------------------------------------ switching
 
 cdef void note_departed(Raft* r, const Changed* to) noexcept nogil:
-    """Remember the members that `to` removes, until `tell_departed` has notified them."""
+    """Record the members that the new configuration `to` removes, so that `tell_departed` can notify them."""
     cdef Departed gone
     cdef Progress* p
     cdef size_t i
@@ -158,7 +158,7 @@ cdef void note_departed(Raft* r, const Changed* to) noexcept nogil:
 
 
 cdef void tell_departed(Raft* r) noexcept nogil:
-    """Send removed members one last heartbeat with the change's commit index. Best effort."""
+    """Send each removed member a last heartbeat, so that it can learn that its removal is committed. Best effort."""
     cdef size_t i
     for i in range(r.departed.size):
         if not r.departed.data[i].told and progress_of(r, r.departed.data[i].id) == NULL:
@@ -169,7 +169,10 @@ cdef void tell_departed(Raft* r) noexcept nogil:
 
 
 cdef void remember_departed(Raft* r) noexcept nogil:
-    """Count a re-added member's replies from before its removal. Unsafe (H18): only for the simulator."""
+    """Count a re-added member's replies from before its removal towards the lease and ReadIndex rounds.
+
+    That is unsafe (hazard H18), so only the simulator does it.
+    """
     cdef Progress* p
     cdef size_t i
     for i in range(r.departed.size):
@@ -237,7 +240,7 @@ cdef int apply_change(Raft* r, const Entry* entry) noexcept nogil:
     cdef Configuration founders
     cdef int code
     if entry.index <= r.configuration_index:
-        return OK  # a snapshot has brought the configuration of a later index
+        return OK  # already in effect: a snapshot has brought the configuration of this index or a later one
     if entry.kind == ENTRY_FOUNDING:
         if founding_decode(entry, NULL, &founders) != OK:
             fail(r, ERR_INVARIANT)
@@ -254,7 +257,10 @@ cdef int apply_change(Raft* r, const Entry* entry) noexcept nogil:
 
 
 cdef void leave_joint(Raft* r) noexcept nogil:
-    """Leave a joint configuration that has auto-leave set. Retried at every apply while a transfer prevents it."""
+    """Propose the empty change that ends a joint configuration, if that configuration has `auto_leave` set.
+
+    While a leadership transfer prevents the proposal, it is retried each time the applied index advances.
+    """
     if not r.configuration.auto_leave or r.log.applied < r.pending_change_index or r.transferee != NO_MEMBER:
         return
     if progress_of(r, r.config.id) != NULL:
@@ -270,7 +276,8 @@ cdef void hand_over(Raft* r) noexcept nogil:
     if r.log.applied < r.leaving_index or quorum_stored(r) < r.leaving_index:
         return
     if r.leaving_round == 0:
-        reads_new_round(r)  # these heartbeats carry the commit index
+        # broadcast heartbeats that carry the commit index; a voter's reply shows that it knows of the commit
+        reads_new_round(r)
         r.leaving_round = r.round
     elif reads_confirmed_round(r) >= r.leaving_round:
         step_down(r)

@@ -13,15 +13,17 @@ from tenure._core.blob cimport Blob
 from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport Configuration, Entry, Refusal
 
-# ---- what a host may ask, at any time
+# ---- queries about the status, which the host may call at any time
 
 # Whether this member is listed as a founder and, as far as it knows, the group is not founded yet.
 cdef bint raft_is_founding(const Raft* r) noexcept nogil
-# Fills `ids` (capacity MAX_MEMBERS) with the founders that this member waits for, and returns their count. The founder with
-# the lowest id waits for those that have not agreed recently. The others wait for that founder.
+# Fills `ids` (capacity MAX_MEMBERS) with the founders (initial voters) that this member waits for in the group's first
+# election, and returns their count. The founder with the lowest id waits for those that have not recently granted it a
+# vote or pre-vote. The others wait for that founder.
 cdef int32_t raft_missing_founders(const Raft* r, uint64_t* ids) noexcept nogil
-# Whether no vote and no entry was ever stored here. A blank voter in a group with entries has lost its disk. Once such a
-# voter learns that its group has entries, the voter never takes part under this id again.
+# Whether this member is blank: it has stored neither an entry nor a vote in the group's first election. A blank voter
+# in a group with entries has lost its disk. Once such a voter learns that its group has entries, the voter never takes
+# part under this id again.
 cdef bint raft_is_blank(const Raft* r) noexcept nogil
 # Whether the log ends before an entry that this member once acknowledged.
 cdef bint raft_is_behind(const Raft* r) noexcept nogil
@@ -35,26 +37,29 @@ cdef bint raft_acknowledged_by(const Raft* r, uint64_t id, uint64_t* term, uint6
 
 # Sorts the Python collection `ids` into one of a `Configuration`'s arrays, and sets `count`. Needs the GIL.
 cdef int fill_ids(uint64_t* into, int32_t* count, object ids) except -1
-# A hash of the voters and learners of `c`; never 0 or FOUNDERS_LOST_DISK.
+# A hash of the voters and learners of `c`. It is never 0 or FOUNDERS_LOST_DISK, which have special meanings in
+# `HardState.founders`.
 cdef uint64_t founders_digest(const Configuration* c) noexcept nogil
-cdef Blob* founding_encode(uint64_t nonce, const Configuration* founders) noexcept nogil   # null without memory
+cdef Blob* founding_encode(uint64_t nonce, const Configuration* founders) noexcept nogil   # null if out of memory
 # Returns ERR_BAD_CHANGE unless `entry` is a valid founding entry. `nonce` may be null.
 cdef int founding_decode(const Entry* entry, uint64_t* nonce, Configuration* founders) noexcept nogil
 
 # Whether the founding entry is in the log, and neither it nor a later change of membership has been applied.
 cdef bint founding_is_unapplied(const Raft* r) noexcept nogil
 
-# ---- for the core
+# ---- internal: called by the other modules of the Raft core
 
-# Like `raft_is_founding`, but False if the simulator has switched off GUARD_FOUNDED_BY_ALL (hazard H32).
+# Like `raft_is_founding`, but False if the simulator has switched off GUARD_FOUNDED_BY_ALL, the rule that a group's
+# first election needs the vote of every initial voter (hazard H32).
 cdef bint is_founding(const Raft* r) noexcept nogil
 cdef bint is_first_founder(const Raft* r) noexcept nogil
 # Whether this log ends before the entry (term, index). As in elections, terms are compared first, then indexes.
 cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nogil
-# Records that this log has lost the acknowledged entry (term, index). The member may have lost a vote and a promise too, so
-# it acts as if it had made both.
+# Records that this log has lost the acknowledged entry (term, index). The member may also have forgotten a vote, and a
+# promise to a leader not to vote, so it acts as if it had made both.
 cdef void lost_ack_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil
 # Records the last entry that peer `p` has acknowledged. Call this when `p.match` has grown.
 cdef void ack_remember(Raft* r, Progress* p) noexcept nogil
-# Lets this member vote again if its log has regained the lost entries. Call this when the log has grown.
+# Lets a member that lost acknowledged entries (`lost_ack_note`) vote again, if its log has regained them. Call this
+# when the log has grown.
 cdef void lost_ack_clear(Raft* r) noexcept nogil

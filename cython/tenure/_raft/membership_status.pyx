@@ -138,8 +138,8 @@ cdef void ack_remember(Raft* r, Progress* p) noexcept nogil:
 cdef void lost_ack_clear(Raft* r) noexcept nogil:
     """Let the member vote again, once its log has reached the lost entry and ends with an entry of the current term.
 
-    An entry of the current leader's term implies all entries committed before its election, including those that no peer
-    remembers this member acknowledging.
+    The second condition is needed because the member may have acknowledged more than its peers remember. A log with an
+    entry of the current leader's term has all entries that were committed before that leader's election.
     """
     if r.word_term == 0 or ends_before(r, r.word_term, r.word_index) or log_last_term(&r.log) != r.term:
         return

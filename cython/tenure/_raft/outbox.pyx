@@ -37,9 +37,10 @@ from tenure._raft.types cimport (
 
 
 cdef void identify(Raft* r, Message* message) noexcept nogil:
-    """Fill in the random id of this member's group, and what this member remembers of the receiver (lease rules 9 to 12).
+    """Fill in the group's random id, and what this member remembers of the receiver (lease rules 9 to 12).
 
-    A leader reports only what the receiver acknowledged in this term, because those entries cannot have been overwritten.
+    That includes the last entry that the receiver acknowledged, so that the receiver can notice if it has lost the
+    entry. A leader reports only what was acknowledged in this term, because those entries cannot have been overwritten.
     """
     cdef const Progress* p = progress_of(r, message.to)
     message.nonce = r.group_nonce
@@ -73,7 +74,9 @@ cdef Message* outbox(Raft* r, MessageType type, uint64_t to) noexcept nogil:
         identify(r, &message)
     if type == MSG_APP or type == MSG_HEARTBEAT or type == MSG_SNAP:
         if r.config.promise_ns != 0 or r.config.found_by_all:
-            message.stamp_ns = r.now_ns     # even without leases, the stamp shows the order of messages
+            # Set the send time even without leases: replies echo it, which shows the order of the messages that they
+            # answer.
+            message.stamp_ns = r.now_ns
         if r.now_ns > 0 and not r.lease_cleared:
             message.promise_ns = r.config.promise_ns
         message.grant_ns = r.config.grant_ns
@@ -90,7 +93,10 @@ cdef Message* outbox(Raft* r, MessageType type, uint64_t to) noexcept nogil:
 
 
 cdef Message* outbox_reply(Raft* r, MessageType type, const Message* request) noexcept nogil:
-    """Queue a reply to a request of the current term. The reply carries the request's stamp and this member's clock."""
+    """Queue a reply to a request of the current term.
+
+    If the request has a send time (`stamp_ns`), the reply echoes that time and adds this member's clock reading.
+    """
     cdef Message* reply = outbox(r, type, request.from_)
     if reply != NULL:
         reply.stamp_ns = request.stamp_ns

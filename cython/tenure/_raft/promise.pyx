@@ -32,7 +32,8 @@ cdef void grow_or_shrink_bound(Raft* r, int64_t asked) noexcept nogil:
         r.bound_shrink_to_ns = asked
     else:
         r.bound_shrink_to_ns = max(r.bound_shrink_to_ns, asked)
-        # No promise made since the shrinking was scheduled is longer than `bound_shrink_to_ns`.
+        # Lowering the bound is safe from `bound_shrink_at_ns` on: promises made before the lowering was scheduled have
+        # expired by then, and no later one is longer than `bound_shrink_to_ns`.
         if r.now_ns >= r.bound_shrink_at_ns:
             r.promise_bound_ns = r.bound_shrink_to_ns
             r.bound_shrink_at_ns = 0
@@ -84,7 +85,10 @@ cdef int64_t promise_remaining(
 
 
 cdef void promise_on_start(Raft* r) noexcept nogil:
-    """Wait out the longest promise from before the restart. It may have been made to any member, in any term so far."""
+    """After a restart, forbid voting for as long as an earlier promise may last. The call does not block.
+
+    That promise may have been made to any member, in any term so far.
+    """
     if r.promise_bound_ns <= 0 or not guard_on(r.config.guards_off, GUARD_RESTART):
         return
     r.promise_holder = NO_MEMBER
@@ -94,7 +98,7 @@ cdef void promise_on_start(Raft* r) noexcept nogil:
 
 
 cdef void promise_on_clock(Raft* r) noexcept nogil:
-    """Start the wait after a restart, as soon as the clock can be read."""
+    """Turn a pending ban on voting (`restart_wait_ns`) into a deadline, as soon as the clock can be read."""
     if r.restart_wait_ns != 0 and r.now_ns > 0:
         r.promise_until_ns = max(r.promise_until_ns, r.now_ns + r.restart_wait_ns)
         r.restart_wait_ns = 0

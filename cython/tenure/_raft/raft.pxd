@@ -46,19 +46,20 @@ cdef void raft_default_config(RaftConfig* config) noexcept nogil
 cdef Raft* raft_new(
     const RaftConfig* config, const HardState* hard, const Configuration* configuration, const Snapshot* snapshot,
     const Vec[Entry]* entries, uint64_t applied, LeaseWord* lease, int64_t now_ns) noexcept nogil
-cdef void raft_free(Raft* r) noexcept nogil            # clears the lease word, releases everything
+cdef void raft_free(Raft* r) noexcept nogil            # invalidates the lease that readers see, and frees the member
 
 # Handles a message from a peer, and takes its own references to the payloads. Returns ERR_UNKNOWN_PEER, and ignores the
 # message, if it is a reply from a member outside the configuration.
 cdef int raft_step(Raft* r, const Message* message, int64_t now_ns) noexcept nogil
 cdef int raft_tick(Raft* r, int64_t now_ns) noexcept nogil
-# How many ticks the caller may sleep through, and then deliver at once. All but the last of those ticks would only advance
-# counters. The result is at least 1. Any input may shorten the allowed sleep.
+# How many ticks the caller may sleep through, and then deliver at once. All but the last of those ticks would only
+# advance counters. The result is at least 1. Ask again after any input (such as a message), which may shorten the
+# sleep.
 cdef int32_t raft_rest_ticks(const Raft* r) noexcept nogil
 # Whether heartbeats become due within the next `ticks` ticks.
 cdef bint raft_beats(const Raft* r, int32_t ticks) noexcept nogil
-# Call this when other groups send heartbeats. If half of this group's interval has passed, its heartbeats go out at the
-# next tick, so that a host with many groups wakes each peer only once.
+# Aligns heartbeats, so that a host with many groups wakes each peer only once. Call this when other groups send
+# heartbeats. If half of this group's heartbeat interval has passed, its heartbeats go out at the next tick.
 cdef void raft_beat_along(Raft* r) noexcept nogil
 cdef int raft_campaign(Raft* r, int64_t now_ns) noexcept nogil
 # Appends one entry per payload, and takes its own references. `first_index` (may be null) receives the first entry's index.
@@ -78,20 +79,22 @@ cdef int raft_propose_conf_change(
 # leader and lost. The caller must never reuse a `read_id`.
 cdef int raft_read_index(Raft* r, uint64_t read_id, int64_t now_ns) noexcept nogil
 cdef int raft_transfer(Raft* r, uint64_t target, int64_t now_ns) noexcept nogil
-# Withdraws the lease for the rest of the term, releases the promises, asks the best follower to take over, and steps down.
-# Used for a graceful stop or a stalled disk. If grants are outstanding, the member leads until they have ended, and refuses
-# proposals.
+# Withdraws the lease for the rest of the term, frees the voters from their promises not to vote, asks the best follower
+# to take over, and steps down. Used for a graceful stop or a stalled disk. If grants (leases of followers) are
+# outstanding, the member leads until they have ended, and refuses proposals.
 cdef int raft_step_down(Raft* r, int64_t now_ns) noexcept nogil
 # Call this when the state machine rolls back below the applied index. The member has no lease until the host calls
 # `raft_resume_lease`, once the state machine has caught up.
 cdef void raft_suspend_lease(Raft* r, int64_t now_ns) noexcept nogil
 cdef void raft_resume_lease(Raft* r, int64_t now_ns) noexcept nogil
-cdef void raft_forget_leader(Raft* r) noexcept nogil   # does nothing while leases are on
+# Makes a follower forget which member leads. Does nothing while leases are on.
+cdef void raft_forget_leader(Raft* r) noexcept nogil
 cdef void raft_report_unreachable(Raft* r, uint64_t id) noexcept nogil
 cdef int raft_report_snapshot(Raft* r, uint64_t id, bint delivered, int64_t now_ns) noexcept nogil
 
 cdef bint raft_has_ready(const Raft* r) noexcept nogil
-cdef int raft_ready(Raft* r, Ready* ready) noexcept nogil     # fills a zeroed Ready, to be given to ready_release
+# Fills `ready`, which must be zeroed, with the next batch of output. The caller frees it with `ready_release`.
+cdef int raft_ready(Raft* r, Ready* ready) noexcept nogil
 cdef int raft_appended(Raft* r, uint64_t number, int64_t now_ns) noexcept nogil
 cdef int raft_applied(Raft* r, uint64_t index, int64_t now_ns) noexcept nogil
 # Applies a change of membership. The host must call this for every committed entry that `is_change`, in order, before it

@@ -283,7 +283,10 @@ cdef inline bint is_leader_message(uint8_t type) noexcept nogil:
 
 
 cdef void on_lower_term(Raft* r, const Message* m) noexcept nogil:
-    """Reply to a message of an older term if its sender needs to learn the new term. The reply echoes no stamp."""
+    """Reply to a message of an older term if its sender needs to learn the new term.
+
+    The reply does not echo the message's `stamp_ns`, so it cannot count towards a lease.
+    """
     cdef Message* reply
     if (r.config.check_quorum or r.config.pre_vote) and (m.type == MSG_HEARTBEAT or m.type == MSG_APP):
         # Reply with the higher term, which makes the sender step down. Otherwise a deposed leader, and a member whose term
@@ -365,13 +368,14 @@ cdef void step_leader(Raft* r, const Message* m) noexcept nogil:
         grants_on_report(r, m)
         resume_after_grants(r)
     elif m.type == MSG_VOTE_RESP or m.type == MSG_PRE_VOTE_RESP:
-        # A vote that arrives after the election does not count towards the lease, because a vote is not a promise.
+        # A vote that arrives after the election does not count towards the lease, because a vote is no promise to
+        # refuse candidates of later terms. Only the simulator, with this safety check off, counts such a vote.
         if not m.reject and not guard_on(r.config.guards_off, GUARD_ACKNOWLEDGEMENT):
             lease_on_vote(r, p)
 
 
 cdef void resume_after_grants(Raft* r) noexcept nogil:
-    """Retry what waits for the holders of grants: a commit, stepping down, or a transfer.
+    """Retry the steps that a grant (a follower's lease) can delay: a commit, stepping down, or a leadership transfer.
 
     The commit is not broadcast here, because a leader that gives grants announces a commit only after applying it.
     """
@@ -420,8 +424,8 @@ cdef void step_other(Raft* r, const Message* m) noexcept nogil:
         refuse_remote_read(r, m)
     elif m.type == MSG_READ_INDEX_RESP:
         if not m.reject and m.from_ == r.lead and m.term == r.term:
-            # Take the group's time from this answer. The heartbeat that confirmed the read carries the time too, but a full
-            # queue may have dropped that heartbeat.
+            # Take the group's time (the shared clock for TTLs) from this answer. The heartbeat that confirmed the read
+            # carries the time too, but a full queue may have dropped that heartbeat.
             time_heard(r, m)
         read_answer_here(r, m.read_id, m.index, ERR_STEPPED_DOWN if m.reject else OK)
 
@@ -430,7 +434,9 @@ cdef int raft_tick(Raft* r, int64_t now_ns) noexcept nogil:
     if r.failed != OK:
         return r.failed
     take_clock(r, now_ns)
-    if r.lease_late_clear:  # simulator only, with GUARD_WITHDRAW_FIRST off: withdraw the lease a tick late (H19)
+    # Simulator only, with GUARD_WITHDRAW_FIRST off: withdraw the lease at the tick after the leader has changed its
+    # role, which is too late (hazard H19).
+    if r.lease_late_clear:
         r.lease_late_clear = False
         if r.role != LEADER and r.lease != NULL:
             lease_invalidate(r.lease)
@@ -449,7 +455,7 @@ cdef int32_t raft_rest_ticks(const Raft* r) noexcept nogil:
         left = min(
             r.config.heartbeat_ticks - r.heartbeat_elapsed, r.config.election_ticks - r.election_elapsed)
     elif r.campaign_at_ns != 0 or r.lease_late_clear:
-        left = 1    # the deadline is a clock reading, so check it at every tick
+        left = 1    # `campaign_at_ns` is a time, not a count of ticks, so it must be checked at every tick
     elif takes_turns(r) and not is_alone(r):
         left = ticks_until_turn(r)
     else:
@@ -485,9 +491,9 @@ cdef bint is_alone(const Raft* r) noexcept nogil:
 cdef int32_t campaign_timeout(const Raft* r) noexcept nogil:
     """The number of ticks without a leader after which this member campaigns.
 
-    While a group is being founded, only one founder campaigns, so votes cannot split. That founder asks at the heartbeat
-    rate, so that the group starts as soon as the last founder is up. A candidate gets the full timeout, because real votes
-    wait for disks. A sole voter never waits, even after a restart.
+    While a group is being founded, only one founder campaigns, so votes cannot split. That founder asks for pre-votes
+    once per heartbeat interval, so that the group starts as soon as the last founder is up. A candidate gets the full
+    timeout, because real votes must be written to disk. A sole voter never waits, even after a restart.
     """
     if r.role == CANDIDATE or not r.config.found_by_all:
         return r.election_timeout
@@ -508,8 +514,8 @@ cdef void tick_other(Raft* r) noexcept nogil:
     elif takes_turns(r) and not is_alone(r):
         if ticks_until_turn(r) == 0:
             hup(r, 0)
-            # Restart the timer only if a campaign began. With a leader still set, a restarted timer would make this member
-            # ignore other candidates.
+            # Restart the election timer only if a campaign began, which clears `lead`. Otherwise the old leader would
+            # seem recently heard from, and this member would ignore other candidates.
             if r.lead == NO_MEMBER:
                 r.election_elapsed = 0
     elif r.election_elapsed >= campaign_timeout(r):
@@ -539,7 +545,8 @@ cdef void tick_leader(Raft* r) noexcept nogil:
         # Heartbeats repeat the latest ReadIndex round, so a lost heartbeat delays that round's reads by one interval at
         # most. Repeating is safe for the reads already in the round. A read that arrives later needs a new round.
         broadcast_heartbeat(r, r.round)
-        freshness_confirm(r)    # replies usually trigger this call, but a sole voter gets none
+        # Advance `fresh_ns`, for reads with `max_age`. Replies usually trigger this call, but a sole voter gets none.
+        freshness_confirm(r)
     lease_update(r)
     grants_review(r)
     resume_after_grants(r)
@@ -860,8 +867,8 @@ cdef int raft_appended(Raft* r, uint64_t number, int64_t now_ns) noexcept nogil:
         done += 1
     if done:
         r.writes.remove(0, done)
-    # Deliver this member's messages to itself whose Ready is durable. Handling them may queue more, but only for later
-    # Readys.
+    # Deliver the messages that this member sent to itself (its own votes and acknowledgements), if their Ready is now
+    # durable. Handling them may queue more, but only for later Readys.
     done = 0
     while done < r.self_messages.size and r.self_messages.data[done].number <= number:
         done += 1
@@ -926,5 +933,5 @@ cdef int raft_note_snapshot(Raft* r, uint64_t index, const Configuration* config
 
 cdef int raft_compact(Raft* r, uint64_t index) noexcept nogil:
     if index > r.log.latest_snapshot.index:
-        return ERR_UNAVAILABLE  # what is dropped must be in a snapshot
+        return ERR_UNAVAILABLE  # only entries that a snapshot covers may be dropped
     return log_compact(&r.log, index)

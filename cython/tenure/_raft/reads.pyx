@@ -69,7 +69,7 @@ cdef void reads_new_round(Raft* r) noexcept nogil:
 
 
 cdef bint another_read_waits(const Raft* r) noexcept nogil:
-    """Whether a read still waits for the latest round to be confirmed. Only the proof build needs this."""
+    """Whether a read still waits for the latest round to be confirmed. Only the simulator needs this."""
     return r.reads.size > 0 and r.reads.data[r.reads.size - 1].round == r.round and not r.reads.data[r.reads.size - 1].confirmed
 
 
@@ -124,7 +124,7 @@ cdef int reads_add(Raft* r, uint64_t read_id, uint64_t from_) noexcept nogil:
 
 
 cdef void reads_on_own_term_commit(Raft* r) noexcept nogil:
-    """Give an index and a round to the reads that waited for the first commit of this term."""
+    """Start the reads that waited for this term's first commit: give them the commit index and a ReadIndex round."""
     cdef bint asked = False, sole = is_sole_voter(r)
     cdef size_t i
     for i in range(r.reads.size):

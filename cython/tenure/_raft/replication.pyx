@@ -117,7 +117,8 @@ cdef int append_entries(Raft* r, Blob** payloads, size_t count, uint8_t kind) no
             size += payloads[i].size
     # Three cases are exempt from `max_uncommitted_bytes`. An empty payload: the entry that opens a term must never be
     # refused. Any proposal while no bytes are outstanding: a large one could otherwise never be accepted. And an
-    # ENTRY_HOST entry: it skips a failed command, which may be blocking the outstanding entries.
+    # ENTRY_HOST entry: it tells the members to skip a failed command, which may be keeping the outstanding entries from
+    # being applied.
     if size and kind != ENTRY_HOST and r.uncommitted_bytes and r.uncommitted_bytes + size > r.config.max_uncommitted_bytes:
         return ERR_OVERLOADED
     for i in range(count):
@@ -168,12 +169,13 @@ cdef bint maybe_send_append(Raft* r, Progress* p, bint even_if_empty) noexcept n
         return False
     if not log_term(&r.log, previous, &previous_term):
         return send_snapshot(r, p)
-    # If the window is full, only an empty append is sent. Should all appends in the window be lost, the reply to the empty
-    # append frees the window, whether that reply accepts or rejects.
+    # If the window of appends in flight is full, only an empty append is sent. Should all appends in the window be
+    # lost, the reply to the empty append frees the window, whether that reply accepts or rejects.
     last = previous
     if p.state != REPLICATE or not window_full(p, r.config.max_inflight_messages, r.config.max_inflight_bytes):
         last = log_last_index(&r.log)
-    # Payloads alone do not bound a message: each entry has a header, and payloads may be empty.
+    # Limit the number of entries, too. A limit on payload bytes alone does not bound the message's size, because each
+    # entry has a header and payloads may be empty.
     last = min(last, previous + max(<uint64_t>1, r.config.max_message_bytes // ENTRY_OVERHEAD_BYTES))
     if last == previous and not even_if_empty:
         return False
@@ -244,7 +246,7 @@ cdef uint64_t quorum_stored(Raft* r) noexcept nogil:
 
 
 cdef bint maybe_commit(Raft* r) noexcept nogil:
-    """Commit up to the last entry that a quorum has stored and all holders of grants have received.
+    """Commit up to the last entry that a quorum has stored and every follower with a grant (read lease) has received.
 
     That entry must be of this leader's term (Raft, section 5.4.2). Returns whether the commit index advanced.
     """
@@ -261,9 +263,9 @@ cdef bint maybe_commit(Raft* r) noexcept nogil:
 
 
 cdef bint may_release(const Raft* r) noexcept nogil:
-    """Whether this leader may release the promises made to it.
+    """Whether this leader may free its followers from their promises to vote for no other member.
 
-    Grants rely on those promises, so all grants must have ended first (rule 16).
+    Grants (leases of followers) rely on those promises, so all grants must have ended first (lease rule 16).
     """
     return grants_remaining_ns(r) == 0 or not guard_on(r.config.guards_off, GUARD_GRANT_RELEASE)
 
@@ -335,7 +337,8 @@ cdef void on_append_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
         if not tells_applied_only(r):
             broadcast_append(r)
         else:
-            tell_commit(r)  # announces only what is applied here; `raft_applied` announces the rest
+            # announces commits only up to this leader's applied index; `raft_applied` announces the rest
+            tell_commit(r)
     elif id != r.config.id and can_bump_commit(r, p):
         maybe_send_append(r, p, True)
     if id != r.config.id:
@@ -410,7 +413,7 @@ cdef bint admit_gap(Raft* r, const Message* m) noexcept nogil:
 
 
 cdef void join_group(Raft* r, uint64_t nonce) noexcept nogil:
-    """Adopt the group's nonce and the founders' configuration, once this log has entries from the leader."""
+    """Adopt the group's random id (`nonce`) and its initial configuration, once this log has entries from a leader."""
     cdef Configuration founders
     if not r.config.found_by_all:
         return
@@ -423,7 +426,7 @@ cdef void join_group(Raft* r, uint64_t nonce) noexcept nogil:
 
 
 cdef bint well_formed(const Message* m) noexcept nogil:
-    """Whether the entries follow `m.index` without a gap, and their terms never fall or exceed the message's term."""
+    """Whether the entries follow `m.index` without a gap, with terms that never decrease and are at most `m.term`."""
     cdef uint64_t term = m.log_term
     cdef size_t i
     for i in range(m.entries.size):
@@ -442,7 +445,7 @@ cdef void on_append(Raft* r, const Message* m) noexcept nogil:
         return
     promised = promise_make(r, m)
     if m.index < r.log.committed:
-        # Stale or duplicated: everything up to the commit index agrees already.
+        # The append is stale or a duplicate. The logs already agree up to the commit index, so acknowledge that index.
         reply = outbox_reply(r, MSG_APP_RESP, m)
         if reply != NULL:
             reply.promised_ns = promised
@@ -531,8 +534,8 @@ cdef bint adopt(Raft* r, const Configuration* c, uint64_t index) noexcept nogil:
 cdef bint restore(Raft* r, const Snapshot* s) noexcept nogil:
     """Replace the log by a snapshot that is ahead of it. Returns False if there is nothing to install.
 
-    The snapshot's configuration need not contain this member: the change that adds the member may follow in the log, so any
-    snapshot can serve a new member. Until the member applies that change, it neither votes nor campaigns.
+    The snapshot's configuration need not contain this member: the change that adds the member may follow in the log, so
+    any snapshot can serve a new member. Until the member applies that change, it does not campaign.
     """
     cdef Snapshot* copy
     cdef size_t i

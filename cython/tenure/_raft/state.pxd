@@ -47,8 +47,9 @@ cdef struct Inflight:
 
 cdef struct Reading:
     int64_t clock_ns        # a reading of a member's clock (freshness.pyx); 0 = none
-    # What `clock_ns` waits for. In `Raft.unapplied`: a log index that must be applied. In `Progress.unconfirmed`: an
-    # instant of the leader's clock, at which the leader must be proven to have still led.
+    # The threshold that must be reached before reads with `max_age` may rely on `clock_ns`. In `Raft.unapplied`, it is
+    # a log index that must be applied. In `Progress.unconfirmed`, it is an instant of the leader's clock: the leader
+    # must prove that it still led then.
     uint64_t needs
 
 cdef struct WaitingReadings:
@@ -62,7 +63,7 @@ cdef struct Progress:
     uint64_t id
     uint64_t match          # highest index known to be durable on the member
     uint64_t next           # first index that the next append carries;  match < next
-    uint64_t sent_commit    # highest commit index in flight or delivered
+    uint64_t sent_commit    # the highest commit index sent to the member, whether or not it has arrived
     uint64_t pending_snapshot
     uint8_t state           # ProgressState
     bint paused             # send no append until the member answers an append or a heartbeat
@@ -70,18 +71,21 @@ cdef struct Progress:
     int64_t overtaken_ns    # when the member first answered a heartbeat sent after `probed_ns`; 0 = not yet
     bint recent_active      # replied since the last check of the quorum
     bint is_learner
-    uint64_t acked_round    # highest ReadIndex round confirmed in this term
+    uint64_t acked_round    # the highest ReadIndex round that the member acknowledged in this term
     int32_t silent_ticks    # ticks since the member's last reply
-    int64_t lease_until_ns  # the member's promises last until this instant of the leader's clock (lease rule 5); 0 = none
+    # The member has promised to vote for no other candidate at least until this instant of the leader's clock (lease
+    # rule 5); 0 = no promise.
+    int64_t lease_until_ns
     # for reads with `max_age` (freshness.pyx)
     int64_t acked_stamp_ns  # the latest stamp (the leader's clock at sending) that the member answered in this term
     uint64_t instance       # identifies the member's process, which took the clock readings below
-    # the member's clock readings that wait for proof that this leader still led when they arrived
+    # Clock readings from the member's replies. Each waits until this leader has proved that it still led when the reply
+    # arrived, and can then become `fresh_ns`.
     WaitingReadings unconfirmed
-    int64_t fresh_ns        # the member's latest confirmed clock reading; sent as `Message.fresh_ns`
+    int64_t fresh_ns        # the member's latest clock reading with that proof; sent back as `Message.fresh_ns`
     uint64_t fresh_index
-    # The reply from which the member's clock rate is measured (H10): the stamp that it echoed, the member's clock reading
-    # in it, and its arrival by the local clock.
+    # An earlier reply, with which later ones are compared to detect a clock that runs too fast or too slow (hazard
+    # H10): the leader's send time that it echoed, the member's clock reading in it, and its arrival by the local clock.
     int64_t rate_stamp_ns
     int64_t rate_peer_ns
     int64_t rate_received_ns
@@ -92,12 +96,12 @@ cdef struct Progress:
     uint64_t word_index
     uint8_t refusal         # why the member rejected a request in its last reply (`Refusal` in types.pxd)
     bint is_hung            # the member reported that its state machine hangs, so other voters are better successors
-    # While founding: set when the member grants a vote or pre-vote, and decremented with each round of pre-votes. At 0,
-    # the member is reported as a missing founder.
+    # A countdown for the group's first election. It is set when the member grants a vote or pre-vote, and decremented
+    # with each round of pre-votes. At 0, `raft_missing_founders` lists the member.
     uint8_t agreed
     int64_t wall_ahead_ns   # the member's wall clock minus the local clock
     int64_t wall_heard_ns   # when `wall_ahead_ns` was measured, by the local clock; 0 = never
-    int64_t time_ahead_ns   # the group's time, as the member knows it, minus the local clock
+    int64_t time_ahead_ns   # the group's time (the shared clock for TTLs) in the member's reply, minus the local clock
     int64_t time_heard_ns
     # ring of appends in flight
     Vec[Inflight] window
@@ -110,32 +114,40 @@ cdef struct Given:
     # term touches this struct. Instants are by the local clock, except `clock_ns`.
     uint64_t id
     uint64_t instance       # identifies the holder's process, so that a restart is noticed
-    int64_t until_ns        # commits wait for the holder until this instant; 0 = they do not wait
-    uint64_t received       # the last log index that the holder has reported
-    int64_t clock_ns        # the holder's clock in the latest report that got a grant; 0 = the holder is catching up
+    # Until this instant, no entry is committed before the holder has received it; 0 = commits do not wait.
+    int64_t until_ns
+    uint64_t received       # the last log index that the holder has reported as received
+    # The holder's clock reading in its latest request that was granted; 0 = no grant, as while the holder catches up.
+    int64_t clock_ns
     int64_t given_ns
     bint recalled
     uint64_t awaited_index  # an index that a quorum has stored but the holder has not reported; 0 = none
     int64_t awaited_ns
     int64_t late_ns         # by how much the holder delays a commit, on average
-    int64_t pause_ns        # the length of the latest pause, during which the holder gets no grants (rule 17)
+    # How long the holder was last denied grants because it had delayed commits (lease rule 17).
+    int64_t pause_ns
     int64_t paused_until_ns
 
 cdef struct Holding:
-    # This member's own grant (holding.pyx).
-    LeaseWord* words[2]     # the grant's lease words, for readers in this process and in attached ones; null = none
+    # The state of the grant (a follower's lease for reads) that this member holds or asks for (holding.pyx).
+
+    # The atomics from which readers load the grant's expiry: for readers in this process, and for processes attached
+    # through shared memory; null = none.
+    LeaseWord* words[2]
     int64_t wanted_until_ns
     int64_t offered_ns      # the longest grant that the current leader offers (`Message.grant_ns`)
     bint is_asking          # this member has asked for a grant, so the leader's commits may be waiting for it
     uint64_t reported
     int64_t asked_ns        # this member's clock when it last asked the leader for a grant (MSG_GRANT_REPORT)
-    int64_t cleared_ns      # the value of `asked_ns` when the grant was last cleared
+    # The value of `asked_ns` when the grant was last invalidated. Grants for requests up to that time are ignored.
+    int64_t cleared_ns
 
 cdef struct PendingRead:
     uint64_t read_id
     uint64_t from_          # member that asked
-    uint64_t index          # commit index at receipt
-    uint64_t round          # confirmed by acknowledgements of this round or a later one; 0 = not asked yet
+    uint64_t index          # the commit index when the read arrived, or at this term's first commit if that is later
+    # A quorum's replies to this round of heartbeats, or to a later one, confirm the read; 0 = no round assigned.
+    uint64_t round
     bint confirmed          # a quorum has confirmed the read; it waits only for this member to apply `index`
 
 cdef struct Write:
@@ -157,7 +169,9 @@ cdef struct Departed:
     uint64_t id
     uint64_t match
     bint told               # a last heartbeat has announced its removal
-    int64_t lease_until_ns  # copied from `Progress`; read only by the simulator, with GUARD_FORGET off (H18)
+    # Copied from `Progress`. Only the simulator reads it, with GUARD_FORGET off, to count the old replies of a re-added
+    # member (hazard H18).
+    int64_t lease_until_ns
     uint64_t acked_round
 
 cdef struct Vote:
@@ -165,7 +179,7 @@ cdef struct Vote:
     bint granted
 
 cdef struct GroupTime:
-    # See group_time.pyx.
+    # This member's view of the group's time, the clock for TTLs that all members share (group_time.pyx).
     bint known
     int64_t ahead_ns        # the group's time minus this member's clock
     uint64_t term           # the term of the leader that last sent the time; 0 = none did
@@ -180,29 +194,39 @@ cdef struct RaftConfig:
     bint check_quorum
     bint pre_vote
     bint has_turns          # voters stand for election in a fixed order (turns.pyx); off: random timeouts, as in etcd/raft
-    uint64_t group          # the group's number on the host
-    bint async_storage      # committed entries are handed out only once durable here
+    uint64_t group          # the group's number among the groups on this host; rotates the order of candidates
+    bint async_storage      # committed entries are handed out to be applied only once they are durable here
     uint8_t on_removal      # OnRemoval
     bint commit_in_votes    # a reply that rejects a vote request carries the voter's commit index
     bint leader_applies_first       # never announce a commit that the leader has not applied, even without leases
-    bint found_by_all       # enables lease rules 9 to 11, on founding and lost disks (admission.pyx); off: as in etcd/raft
-    uint64_t nonce          # this process's random id; also the id of a group that it founds; 0 = derive from `seed`
+    # Enables lease rules 9 to 11 (admission.pyx): a group's first election needs every initial voter, and members that
+    # have lost data are detected. Off: as in etcd/raft.
+    bint found_by_all
+    # This process's random id; 0 = derive it from `seed`. If this member wins a new group's first election, the value
+    # also becomes that group's id.
+    uint64_t nonce
     bint disable_change_validation  # changes of membership enter the log unchecked; switches leases off (H17)
     uint64_t max_message_bytes
-    # the largest command; one that exceeds `max_message_bytes` is sent alone; 0 = `max_message_bytes`
+    # The size limit of one command; 0 = use `max_message_bytes`. A command larger than `max_message_bytes` is sent in a
+    # message of its own.
     uint64_t max_entry_bytes
     uint64_t max_committed_bytes
     int32_t max_inflight_messages
     uint64_t max_inflight_bytes
     uint64_t max_uncommitted_bytes
     int32_t max_pending_reads
-    int64_t promise_ns      # D, the promise asked of every peer; 0 = no leases, so every read is a ReadIndex round
-    int64_t grant_ns        # G, the length of a grant: three heartbeats; 0 = this member gives no grants
-    int64_t rate_numerator      # r, bound on the rate error of any member's clock, as a fraction
+    # How long a leader asks each peer not to vote for another member (D in lease_rule.pyx); 0 = no leases, so every
+    # read is a ReadIndex round.
+    int64_t promise_ns
+    # The length of a grant, a follower's lease (G in granting.pyx): three heartbeat intervals, but at most
+    # `promise_ns`; 0 = this member gives no grants.
+    int64_t grant_ns
+    # `rate_numerator / rate_denominator` bounds the rate error of any member's clock (r in lease_rule.pyx).
+    int64_t rate_numerator
     int64_t rate_denominator
-    int64_t granularity_ns  # g, the resolution of the clock
+    int64_t granularity_ns  # the resolution of the clock (g in lease_rule.pyx)
     uint64_t seed
-    uint64_t guards_off     # one bit per disabled guard (guards.pxd); only the proof build reads it
+    uint64_t guards_off     # one bit per disabled safety check (guards.pxd); only the simulator's build reads it
 
 cdef struct RaftLog:
     Vec[Entry] entries      # entries[i].index == offset + 1 + i
@@ -213,8 +237,8 @@ cdef struct RaftLog:
     uint64_t applied
     uint64_t persisting     # the last index handed out in a Ready to be written
     uint64_t stable         # the last index that is durable on this member
-    Snapshot latest_snapshot        # what a member that is too far behind is sent; offset <= latest_snapshot.index
-    Snapshot* pending_snapshot      # received, not yet handed out for installing
+    Snapshot latest_snapshot        # sent to members that are too far behind; offset <= latest_snapshot.index
+    Snapshot* pending_snapshot      # a snapshot from the leader that no Ready has yet handed to the host to install
     uint64_t installing             # index of a snapshot handed out and not yet durable; 0 = none
 
 cdef struct Raft:
@@ -222,41 +246,47 @@ cdef struct Raft:
     int32_t failed          # a Code; unless it is OK, the member has failed and can only be freed
     int64_t now_ns          # the clock reading passed with the current input; 0 = the clock could not be read
 
-    # durable
+    # state that survives a restart
     uint64_t term
     uint64_t vote
     RaftLog log
     Configuration configuration     # the configuration as of `configuration_index`
     uint64_t configuration_index    # index of the change applied last, or of the snapshot that brought the configuration
-    uint64_t change_handed          # index of the last change handed out to be applied
+    uint64_t change_handed          # index of the last membership change handed out in a Ready to be applied
 
     uint64_t founders       # this field and the next three are explained in HardState (types.pxd)
     uint64_t group_nonce
     uint64_t word_term
     uint64_t word_index
 
-    # role
+    # the role, and the state of elections and leadership
     uint8_t role
     uint64_t lead
     Vec[Progress] progress  # sorted by id, every member of the configuration
     Vec[Vote] votes         # in order of arrival, one per member
     Vec[Departed] departed  # as leader: removed members that have not been notified of their removal
-    uint64_t leaving_index  # as leader that hands over: index of the change that removed it; 0 = none
-    # the round whose replies prove that members know the entry at `leaving_index` to be committed; 0 = not started yet
+    # On a leader with REMOVAL_HAND_OVER: the index of the change that removed or demoted it; 0 = none.
+    uint64_t leaving_index
+    # The round of heartbeats whose replies prove that members know that the entry at `leaving_index` is committed;
+    # 0 = not started yet.
     uint64_t leaving_round
-    uint64_t pending_change_index   # as leader: no change may be proposed before everything up to here is applied
+    # On a leader: no change of membership may be proposed until this index is applied.
+    uint64_t pending_change_index
     uint64_t transferee
     bint transfer_sent      # TimeoutNow was queued in this term
     # The `release_term` of a received TimeoutNow (the leader's request to campaign), if this member must apply a
     # committed change of membership before it campaigns; 0 = none.
     uint64_t delayed_release
-    uint64_t release_term   # the term whose leader released the promises so that this member could campaign; 0 = none
+    # On a candidate: the term whose leader freed the voters from their promises not to vote, so that this member could
+    # campaign; 0 = none.
+    uint64_t release_term
     int32_t election_elapsed
     int32_t heartbeat_elapsed
     int32_t election_timeout        # randomised, election_ticks <= x < 2 election_ticks
     uint64_t heard_leader   # the leader heard in this term; unlike `lead`, a pre-vote does not clear it
     int64_t leader_silent_ticks     # ticks since the leader's last message
-    int64_t campaign_at_ns  # when to retry a pre-vote that a voter refused because of a promise; 0 = not scheduled
+    # When to retry a pre-vote that a voter refused because it had promised a leader not to vote; 0 = not scheduled.
+    int64_t campaign_at_ns
     uint64_t uncommitted_bytes
     uint64_t random
 
@@ -274,7 +304,7 @@ cdef struct Raft:
     # `promise_until_ns`, and resets this field to 0.
     int64_t restart_wait_ns
 
-    GroupTime time          # outlives terms and roles
+    GroupTime time          # the shared clock for TTLs; not reset when the term or the role changes
 
     # For reads with `max_age` (freshness.pyx). These fields outlive terms and roles, too.
     int64_t fresh_ns        # everything committed before this reading of the local clock is applied here; 0 = unknown
@@ -282,17 +312,22 @@ cdef struct Raft:
 
     # this member's lease, as leader
     LeaseWord* lease        # shared with readers; may be null
-    uint64_t own_term_index # index of the empty entry that opened the term
+    uint64_t own_term_index # index of this leader's first entry in its term
     int64_t lease_generation
-    Vec[LeaseWord*] dependents      # other lease words that are withdrawn with this lease; one reference each
+    # Other leases, such as the copy that attached processes read, which are invalidated together with `lease`. This
+    # list owns one reference to each.
+    Vec[LeaseWord*] dependents
     bint lease_cleared      # the lease is withdrawn for the rest of the term
     bint lease_suspended    # the state machine has rolled back below `applied`; no lease or grant until it catches up
     bint abstains           # this member's state machine hangs, so the member does not stand for election
-    bint lease_late_clear   # simulator only, with GUARD_WITHDRAW_FIRST off: withdraw the lease a tick late (H19)
+    # Simulator only, with GUARD_WITHDRAW_FIRST off: this member has stopped leading, and withdraws its lease only at
+    # the next tick, which is too late (hazard H19).
+    bint lease_late_clear
     uint64_t told_commit    # highest commit index any message carried in this term
-    uint64_t rate_alarms    # counts how often a peer began to be ignored because of its clock's rate (H10)
+    # How often a peer stopped counting towards the lease, because its clock's rate differed too much (hazard H10).
+    uint64_t rate_alarms
 
-    # grants
+    # grants (leases for followers): those that this member gave, and the one that it holds
     Vec[Given] given
     bint is_stepping_down   # this leader steps down as soon as all its grants have ended
     uint64_t grant_pauses   # counts how often a member's grants were paused for delaying commits
@@ -303,7 +338,7 @@ cdef struct Raft:
     bint round_open         # the heartbeats of `round` have not left yet, so reads may still join it
     Vec[PendingRead] reads
 
-    # output
+    # output that waits for the next Ready, and the records of earlier Readys
     Vec[Message] messages
     Vec[Message] after_append
     Vec[SelfMessage] self_messages
@@ -316,7 +351,10 @@ cdef struct Raft:
 
 
 cdef inline bint grant_stands(const Raft* r, const Given* g) noexcept nogil:
-    """Whether commits must still wait for this holder. If the clock cannot be read, they must."""
+    """Whether commits must still wait for the follower in `g`, which has a grant or is catching up to get one.
+
+    While the clock cannot be read, the wait does not end.
+    """
     return g.until_ns != 0 and (r.now_ns < g.until_ns or not guard_on(r.config.guards_off, GUARD_GRANT_ENDS))
 
 

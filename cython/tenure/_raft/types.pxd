@@ -59,7 +59,7 @@ cdef enum Code:
     ERR_JOINT_WITHOUT_VOTERS = 20   # a configuration without voters cannot become joint
     ERR_TOO_MANY_MEMBERS = 21       # there would be more than MAX_MEMBERS voters, or learners
     ERR_BAD_CHANGE = 22             # the change itself is malformed: kind, member, size, version
-    # a new voter must first be a learner with entries: an empty voter looks like a lost disk
+    # A new voter must first have stored entries as a learner: a voter without entries would seem to have lost its disk.
     ERR_LEARNER_FIRST = 23
     ERR_OTHER_GROUP = 24            # a message of another group with the same name; ignored
 
@@ -73,8 +73,11 @@ cdef enum EntryKind:
     ENTRY_NORMAL = 0
     ENTRY_CONF_CHANGE = 1
     ENTRY_CONF_CHANGE_V2 = 2
-    ENTRY_FOUNDING = 3      # a log's first entry: the group's nonce and founders; applied like a membership change
-    ENTRY_HOST = 4          # an entry that the hosts write for each other; opaque to the core and the state machine
+    # A log's first entry, with the group's random id and initial members. It is applied like a membership change.
+    ENTRY_FOUNDING = 3
+    # An instruction to the members' hosts, to skip a failed command (_host/skip_entries.pyx). The Raft core and the
+    # state machine do not interpret it.
+    ENTRY_HOST = 4
 
 cdef enum ChangeKind:
     CHANGE_ADD_VOTER = 0        # adds a voter, or promotes a learner
@@ -101,8 +104,12 @@ cdef enum MessageType:
     MSG_READ_INDEX = 11
     MSG_READ_INDEX_RESP = 12
     # The next two types are sent only between members whose version supports grants (granting.pyx).
-    MSG_GRANT_REPORT = 13   # the sender has the log up to `index` and asks for a grant; with `reject`: it gave its grant up
-    # a grant of `grant_ns`, counted from the receiver's clock reading `peer_clock_ns`; `grant_ns` 0 recalls the grant
+
+    # A follower asks for a grant (a lease for reads), and reports that it has the log up to `index`. With `reject`, the
+    # follower has given up its grant.
+    MSG_GRANT_REPORT = 13
+    # The leader gives a grant that lasts `grant_ns`, counted from the receiver's clock reading `peer_clock_ns`. A
+    # `grant_ns` of 0 asks the receiver to give up its grant.
     MSG_GRANT = 14
 
 cdef enum Refusal:
@@ -133,9 +140,9 @@ cdef struct MemberChange:
     const char* context     # not owned; opaque to the core, usually an address
 
 cdef struct ConfChange:
-    # A change of membership. Without changes (and with TRANSITION_AUTO): leave the joint configuration.
+    # A change of membership. With `count` 0 and TRANSITION_AUTO, it ends the joint configuration.
     uint8_t transition      # Transition
-    bint is_v1              # one change, never joint: an entry of kind ENTRY_CONF_CHANGE
+    bint is_v1              # encode as ENTRY_CONF_CHANGE (exactly one change, never joint), not ENTRY_CONF_CHANGE_V2
     int32_t count
     MemberChange changes[MAX_CHANGES]
 
@@ -169,12 +176,13 @@ cdef struct HardState:
     uint64_t term
     uint64_t vote
     uint64_t commit
-    # the maximum length of this member's unexpired promises; after a restart, it waits this long before voting (H04)
+    # The maximum length of this member's unexpired promises not to vote. After a restart the member has forgotten
+    # its promises, so it waits this long before voting (hazard H04).
     int64_t promise_bound_ns
     uint64_t founders       # hash of the initial members, stored with a vote in the first election; 0 = no such vote
     uint64_t group_nonce    # the random id of the group whose entries this member has; 0 = none yet
-    # With `word_index`: the last entry that this member acknowledged, if its log has lost that entry (rule 11); 0 = nothing
-    # is lost.
+    # If this member's log has lost entries that it had acknowledged, `word_term` and `word_index` name the last one
+    # known (lease rule 11); 0 = nothing is lost.
     uint64_t word_term
     uint64_t word_index
 
@@ -189,23 +197,28 @@ cdef struct Message:
     # APP: the index before `entries`; VOTE, PRE_VOTE: the candidate's last index; APP_RESP: the last index that matches the
     # leader's log, or the `index` of the rejected append
     uint64_t index
-    uint64_t log_term       # term at `index`; rejected APP_RESP: at `reject_hint`; rejected *VOTE_RESP: at `commit`
+    # The term of the entry at `index`. In an APP_RESP that rejects, the term at `reject_hint`. In a VOTE_RESP or
+    # PRE_VOTE_RESP that rejects, the term at `commit`.
+    uint64_t log_term
     uint64_t commit         # the commit index; with leases on, capped at the leader's applied index (lease rule 6)
     uint64_t reject_hint
     uint64_t round          # HEARTBEAT and its RESP: ReadIndex round it confirms; 0 = none
-    uint64_t read_id        # READ_INDEX and its RESP
-    # TIMEOUT_NOW, VOTE: the leader of `release_term` has given up its lease, so promises made up to that term do not bind
-    # in the election for the next term
+    uint64_t read_id        # READ_INDEX and its RESP: the id that was passed to `raft_read_index`
+    # TIMEOUT_NOW, VOTE: the leader of `release_term` has given up its lease. So in the election for the next term,
+    # members may vote despite the promises that they made up to `release_term`.
     uint64_t release_term
-    # the random id of the sender's group; 0 = none yet. In a founding vote: the id of the future group, which a voter that
-    # agrees sends back.
+    # The random id of the sender's group; 0 = none yet. A vote request in a group's first election carries the id that
+    # the group will have, and a voter that agrees sends that id back.
     uint64_t nonce
-    uint64_t founders       # founding vote: hash of the candidate's list of founders
-    uint64_t word_term      # what the sender remembers as the last entry that the receiver acknowledged; 0 = nothing
+    uint64_t founders       # vote request in a group's first election: hash of the candidate's list of initial members
+    # With `word_index`: the last entry that the receiver acknowledged, as the sender remembers it; 0 = none. The
+    # receiver uses it to detect that its log has lost entries.
+    uint64_t word_term
     uint64_t word_index
     int64_t stamp_ns        # APP, HEARTBEAT, SNAP: the sender's clock before sending; echoed by the reply; 0 = none
-    int64_t promise_ns      # APP, HEARTBEAT, SNAP: the length of the promise that the leader asks for; 0 = none
-    int64_t promised_ns     # reply: the length of the promise that the replier made; 0 = none
+    # APP, HEARTBEAT, SNAP: how long the receiver is asked to vote for no other member; 0 = no promise is asked for
+    int64_t promise_ns
+    int64_t promised_ns     # reply: how long the replier promises to vote for no other member; 0 = no promise
     int64_t peer_clock_ns   # reply: the replier's clock when it read the message; 0 = unknown
     int64_t remaining_ns    # rejected PRE_VOTE_RESP: how long a promise still forbids the vote; 0 = another reason
     int64_t time_ns         # APP, HEARTBEAT, SNAP, READ_INDEX_RESP, reply: the group's time (group_time.pyx); 0 = unknown
@@ -216,10 +229,10 @@ cdef struct Message:
     # APP, HEARTBEAT, SNAP: a clock reading that the receiver sent earlier, returned once the sender has proved that it
     # still led when the reading arrived (freshness.pyx); 0 = none
     int64_t fresh_ns
-    uint64_t fresh_index    # nothing above this index was committed when the receiver read `fresh_ns`
+    uint64_t fresh_index    # nothing above this index was committed when the receiver's clock showed `fresh_ns`
     int64_t grant_ns        # APP, HEARTBEAT, SNAP: the longest grant that this leader gives; GRANT: this grant's length
     Vec[Entry] entries
-    Snapshot* snapshot      # SNAP
+    Snapshot* snapshot      # SNAP: the snapshot's metadata, which the message owns
 
 cdef struct ReadState:
     uint64_t read_id

@@ -54,10 +54,11 @@ cdef enum:
     REPEATED_MS = 43200000
 
 cdef inline uint64_t number_in_line(uint64_t number, uint64_t line) noexcept nogil:
-    """Combine a request's number with its *line*, the connection whose requests are ordered. A session has about 65,000
-    lines. Connections that share a line get more unknown outcomes, but no wrong ones. The result has the line in bits
-    0-15, and the number from bit 16 on. Bit 62 is set to mark this form; a plain request counter never reaches that
-    bit.
+    """Combine a request's number with its *line*, the id of a connection whose requests are ordered.
+
+    The result has the line in bits 0-15, and the number from bit 16 on. Bit 62 is set to mark this form; a plain
+    request counter never reaches that bit. A session has about 65,000 lines. If connections share a line, more of
+    their retries are refused and end with an unknown outcome, but no outcome is wrong.
     """
     return <uint64_t>1 << 62 | number << LINE_BITS | (line & ((1 << LINE_BITS) - 1))
 
@@ -90,7 +91,7 @@ cdef inline void put_padded(Vec[char]* out, const char* request, uint32_t size, 
 
 
 cdef inline Blob* padded_new(const char* request, uint32_t size, uint32_t end) noexcept nogil:
-    """Like `put_padded`, but return the copy as a new blob. Null without memory."""
+    """Like `put_padded`, but return the copy as a new blob. Null if out of memory."""
     cdef Vec[char] out
     cdef Blob* padded = blob_begin(&out, <size_t>size + 1)
     if padded == NULL:
@@ -100,7 +101,7 @@ cdef inline Blob* padded_new(const char* request, uint32_t size, uint32_t end) n
 
 
 cdef inline uint32_t offset_of_mark(const char* request, uint32_t size) noexcept nogil:
-    """Return the offset at which to pad a request, to mark it as a repetition.
+    """Return the offset at which `put_padded` must add a zero byte to mark the request as resent (a repetition).
 
     Returns 0 if the request has no deduplication header, or is marked already.
     """

@@ -30,13 +30,15 @@ cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
 
 cdef enum:
     RENEWED_MS = 3600000        # a session's expiry is renewed only if the renewal adds at least this much
-    DROPPED = 16                # the most old answers that one write drops; a write adds only one answer
-    MAX_UNCHANGED_BYTES = 4096  # the longest stored answer of a request that changed nothing; more is not worth logging
+    # One write deletes at most this many obsolete answers. That is enough, since a write adds only one answer.
+    DROPPED = 16
+    # The longest answer that is stored for a request that changed nothing. A longer one is not worth logging.
+    MAX_UNCHANGED_BYTES = 4096
     # The longest answer that is stored for a write of an ordered connection (`number_in_line`). The limit is needed
     # because a pipeline may have thousands of answers stored at once.
     MAX_IN_LINE_BYTES = 1 << 20
-    # A log entry may exceed the largest allowed value by a margin. A stored answer may use this many bytes of that
-    # margin, which is half of it.
+    # The size limit of a log entry exceeds that of a value by a margin. A stored answer may use half of that margin,
+    # but at most this many bytes.
     RESERVE_BYTES = 1 << 15
     SHORT_BYTES = 64            # an answer this short is always stored: it fits into the other half of that margin
 
@@ -70,7 +72,7 @@ cdef bint keep_end(Store* s, Key key) noexcept nogil:
 cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[char]* answer, bint whole) noexcept nogil:
     """Store an answer in the atomic write that produced it, and drop answers that the session no longer needs.
 
-    Without `whole`, only the number is stored, with an empty answer.
+    If `whole` is False, only the request's number is stored, with an empty answer.
     """
     cdef size_t skipped = 0 if whole else answer.size
     cdef char order[8]
@@ -120,7 +122,8 @@ cdef uint64_t finished_below(const Store* s, Key key, uint64_t* highest) noexcep
 cdef bint was_overtaken(const Store* s, Key key, uint64_t number) noexcept nogil:
     """Whether a later request of the same line (connection) has a stored answer.
 
-    The stored answers of later requests are all still there, since the client still lacks the outcome of request `number`.
+    No such answer can have been dropped yet: an answer is kept at least until the client has the outcomes of all lower
+    numbers, and the client still lacks that of request `number`.
     """
     cdef const Item* item = session_of(s, key)
     cdef uint64_t kept
@@ -140,7 +143,11 @@ cdef bint was_overtaken(const Store* s, Key key, uint64_t number) noexcept nogil
 
 
 cdef bint is_of_another(const Store* s, Key key, uint64_t number) noexcept nogil:
-    """Whether a different request has a stored answer under the same client counter; see `number_for_client`."""
+    """Whether a different request with the same counter has a stored answer, as when two processes share a session.
+
+    A number from `number_for_client` has the client's counter in its high bits, and a digest of the request in its
+    low bits.
+    """
     cdef const Item* item = session_of(s, key)
     cdef char order[8]
     cdef Element kept
@@ -180,7 +187,7 @@ cdef inline Key session_key(Deduplication* o) noexcept nogil:
 
 
 cdef inline uint64_t id_of(const Deduplication* o) noexcept nogil:
-    """The id that all blocked copies of this request share."""
+    """A hash of the session and the request's number, by which all blocked copies of this request are woken."""
     return digest_bytes(<const char*>&o.number, sizeof(o.number), digest_bytes(o.name, sizeof(o.name), 0)) | 1
 
 
@@ -193,7 +200,7 @@ cdef bint is_worth_keeping(const Store* s, uint64_t number, size_t size, bint ch
     if size <= SHORT_BYTES:
         return True
     if s.entry.size + size > s.request_begins_at + limit:
-        return False                            # the log could refuse the request because of its answer
+        return False                            # with this answer, the request's log entry could exceed the size limit
     if not changed:
         return size <= MAX_UNCHANGED_BYTES
     return size <= MAX_IN_LINE_BYTES or number >> 62 != 1
@@ -259,7 +266,8 @@ cdef int evaluate_deduplicated(
     # checked only against the `below` that is stored with the session's highest number. So only the request with the
     # highest number may raise `below`, and thereby drop answers.
     o.below = max(o.below, below) if o.number > highest else below
-    # Begin the atomic write here: an inner request that is rejected at once begins none, but its answer may be stored.
+    # Begin the atomic write here, because storing the answer needs one. The wrapped request does not begin a write if
+    # it is rejected at once, but its answer may still be stored.
     store_atomic_write(s, wall_ms, &o.before)
     code = evaluate_in(s, ticket, inside.bytes, inside.size, wall_ms, answer)
     if code == EVALUATION_PAUSED:
@@ -273,8 +281,8 @@ cdef int evaluate_deduplicated(
 cdef bint answer_while_paused(Store* s, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
     """Try to answer a request while another one is paused. Returns False if the request must wait.
 
-    A repetition always waits, because no answer can be looked up or stored during the pause. A "busy" reply would tell the
-    client that the request was not executed, although an earlier copy may be executed.
+    A resent request always waits, because no answer can be looked up or stored during the pause. A "busy" reply would
+    tell the client that the request was not executed, although an earlier copy may be executed.
     """
     cdef uint64_t number, below
     cdef Key inside = take_head(request, size, &number, &below)
@@ -283,7 +291,8 @@ cdef bint answer_while_paused(Store* s, const char* request, uint32_t size, Vec[
 
 cdef int resume_deduplicated(Store* s, Vec[char]* answer, bint give_up) noexcept nogil:
     s.paused_language = s.dedup.paused_language
-    # An aborted request has no answer yet: the host (_host/evaluator.pyx) may evaluate that request again.
+    # With `give_up`, the request is aborted, so its answer must not be stored as final: the host (_host/evaluator.pyx)
+    # may evaluate that request again.
     return end_request(s, &s.dedup, resume_in(s, answer, give_up), answer, s.dedup.repeated and not give_up)
 
 

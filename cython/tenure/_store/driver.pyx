@@ -51,7 +51,7 @@ BLOCKED = <int>EVALUATION_BLOCKED
 MALFORMED = <int>EVALUATION_MALFORMED
 NO_MEMORY = <int>EVALUATION_NO_MEMORY
 TOO_LARGE = <int>EVALUATION_TOO_LARGE
-KINDS = <int>EFFECT_KINDS - 1       # the highest kind of effect that this build knows
+KINDS = <int>EFFECT_KINDS - 1       # effect types are numbered; this is the highest that this version of tenure knows
 
 
 cdef inline bint begins_with(Key key, Key prefix) noexcept nogil:
@@ -107,7 +107,8 @@ cdef bint has_ttl_in(const Store* store, uint32_t keyspace, Key prefix) noexcept
 
 
 cdef void set_instant(Instant* instant, int64_t lease_ns, int64_t wall_ns) noexcept:
-    # release: pairs with the loads in freshness.pxd, whose caller then sees the state that was published before
+    # release: pairs with the loads in freshness.pxd. A reader that sees this instant also sees the store's state that
+    # was published before this call.
     instant.wall_ns.store(wall_ns, memory_order_release)
     instant.lease_ns.store(lease_ns, memory_order_release)
 
@@ -117,7 +118,7 @@ cdef void set_instant(Instant* instant, int64_t lease_ns, int64_t wall_ns) noexc
 cdef class Driver:
     """Owns a `KeyValueMachine`, evaluates requests on it and applies entries to it.
 
-    Instants in milliseconds are the group's time.
+    Times such as `now_ms` are in the group's time, the clock that all copies of the store share.
     """
     cdef StateMachine machine
     cdef Store* store
@@ -142,7 +143,7 @@ cdef class Driver:
         if self.machine.self != NULL and is_ours(self.view):
             self.machine.release(self.machine.self)
 
-    # ---- evaluating
+    # ---- evaluating requests, to build a log entry
 
     def begin(self, uint32_t kinds) -> None:
         """Begin an evaluation from the committed state, and discard any earlier one.
@@ -154,7 +155,10 @@ cdef class Driver:
         self.store.head.kinds = min(kinds, <uint32_t>EFFECT_KINDS - 1)
 
     def evaluate(self, uint64_t ticket, bytes request not None, int64_t now_ms) -> tuple:
-        """Evaluate a request, and return a code and the answer. After BLOCKED, `woken` may return the ticket."""
+        """Evaluate a request, and return a code (such as DONE) and the answer.
+
+        BLOCKED means that the request waits. `woken` returns `ticket` once the request is worth evaluating again.
+        """
         cdef Vec[char] answer
         cdef int code
         memset(&answer, 0, sizeof(answer))
@@ -185,18 +189,21 @@ cdef class Driver:
 
     @property
     def entry_bytes(self) -> int:
-        """The size of the effects since `begin`."""
+        """The size of the log entry under construction, which holds the changes evaluated since `begin`."""
         return store_entry_bytes(self.store)
 
     def touched_since(self, size_t entry_bytes, tuple prefixes not None) -> list:
-        """Return the `prefixes` under which the current entry changes keys after its first `entry_bytes` bytes."""
+        """Return those of `prefixes` under which the latest evaluated changes may affect a key of database 0.
+
+        Only the changes made since `self.entry_bytes` had the value `entry_bytes` are examined.
+        """
         cdef size_t first = BLOB_HEADER_BYTES + max(entry_bytes, <size_t>1)
         if self.store.entry.size <= first:
             return []
         return touched_among(self.store.entry.data + first, self.store.entry.size - first, prefixes)
 
     def take_entry(self) -> bytes:
-        """End the evaluation, and return its effects. They are empty if nothing was changed."""
+        """End the evaluation, and return its changes as a log entry; empty if nothing was changed."""
         cdef uint64_t size = store_entry_bytes(self.store)
         try:
             if self.store.entry.failed:     # a truncated entry would stop every process that applies it
@@ -205,7 +212,7 @@ cdef class Driver:
         finally:
             store_follow(self.store)
 
-    # ---- following
+    # ---- following the log: applying entries, dumping and loading states
 
     def apply(self, bytes entry not None) -> None:
         """Apply the next entry. Raises ValueError if the entry has an effect that this build does not know."""
@@ -229,7 +236,8 @@ cdef class Driver:
             raise MemoryError("no memory for a state")
         versions_commit(self.store.versions, version)
         if is_seamless:
-            # the journal's next record then tells watchers that the skipped versions changed nothing
+            # With `filters` set, the journal (the history that watchers read) may have gaps. Its next record then tells
+            # watchers that the skipped versions changed nothing.
             journal_of(self.store).filters = True
             journal_announce(journal_of(self.store), version)
         else:
@@ -266,7 +274,7 @@ cdef class Driver:
         if self.machine.load_adopt(self.store, loading.load) != MACHINE_OK:
             raise MemoryError("no memory for a load")
 
-    # ---- what readers may rely on
+    # ---- publishing the time, the state's age and the leases to readers
 
     def set_clock(self, int64_t ahead_ns) -> None:
         """Set the group's time to the lease clock plus `ahead_ns`."""
@@ -302,7 +310,7 @@ cdef class Driver:
 
     @property
     def offset_ms(self) -> int:
-        """The date minus the group's time."""
+        """What to add to the group's time (the shared clock for TTLs) to get Unix time."""
         return self.store.versions.head.offset_ms
 
     @property

@@ -20,7 +20,7 @@ from tenure._core.vec cimport Vec
 from tenure._store.host_driver import HostDriver
 
 cdef enum:
-    COUNTER_BITS = 16           # the low bits of a timestamp, below its milliseconds
+    COUNTER_BITS = 16           # `last_commit_ts` shifts the time in milliseconds left by this many bits
     CHUNK_BYTES = 1 << 16
     # The highest value of `read`'s argument `basis`. It means that the reader has just run a command through the group,
     # which confirmed what has expired.
@@ -109,7 +109,7 @@ cdef class EarlierMachine(NativeMachine):
         """
         return False
 
-    # ---- while no engine runs the machine
+    # ---- direct calls, allowed only while the machine is not in use by a running member
 
     cdef int check_ours(self) except -1:
         if self.is_taken():

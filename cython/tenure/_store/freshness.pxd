@@ -24,7 +24,7 @@ cdef struct Instant:
 
 cdef struct Freshness:
     # This struct is in the store's memory, so that other processes that map the store see it.
-    Instant complete                    # the published state has all that was committed before this instant
+    Instant complete                    # readers see everything that was committed before this instant
     # For each key prefix, the end of its lease: until then, no key with that prefix is written.
     Instant leased[MAX_PREFIXES]
 
@@ -41,7 +41,10 @@ cdef inline double at_most_real_s(int64_t measured_ns) noexcept nogil:
 
 
 cdef inline double copy_age_s(const Freshness* f) noexcept nogil:
-    """How many seconds a state that is pinned after this call can be behind the log; infinite if that is unknown."""
+    """Return by how many seconds this copy of the store may be behind the log; infinite if that is unknown.
+
+    The bound holds for any state that the caller pins (takes for reading) after this call.
+    """
     # acquire: pairs with the stores in `set_instant` (driver.pyx), so the state published before them is visible
     cdef int64_t lease_ns = f.complete.lease_ns.load(memory_order_acquire)
     cdef int64_t wall_ns = f.complete.wall_ns.load(memory_order_acquire)
@@ -50,7 +53,10 @@ cdef inline double copy_age_s(const Freshness* f) noexcept nogil:
 
 
 cdef inline bint is_leased(const Freshness* f, int prefix) noexcept nogil:
-    """Whether a state that is pinned after this call has the linearizable values of all keys with this prefix."""
+    """Whether the key prefix with the index `prefix` has a valid lease.
+
+    If so, a state that the caller pins after this call has the linearizable values of all keys with that prefix.
+    """
     # acquire: pairs with the stores in `set_instant` (driver.pyx), so the state published before them is visible
     cdef int64_t lease_ns = f.leased[prefix].lease_ns.load(memory_order_acquire)
     cdef int64_t wall_ns = f.leased[prefix].wall_ns.load(memory_order_acquire)

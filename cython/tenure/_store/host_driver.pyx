@@ -62,7 +62,7 @@ cdef class HostDriver:
         self.machine.evaluation.lead(self.machine.self, self.term, self.index)
 
     def agree(self, uint32_t kinds, *, bint all_heard=True, int64_t trial_ms=0, int64_t now_ms=0) -> None:
-        """Tell the machine that `kinds` is the highest kind of effect that every member heard from can apply.
+        """Tell the machine that all members whose version is known can apply the kinds of effect up to `kinds`.
 
         Commits any change of the group's *level*, the highest kind of effect that a leader may write (state/level.pxd).
         """
@@ -74,7 +74,11 @@ cdef class HostDriver:
         self.commit()
 
     def limit(self, uint64_t max_bytes, uint32_t policy=0, uint32_t databases=0) -> None:
-        """Set the memory limit and the eviction settings, in the form of `Config.options`."""
+        """Set the memory limit and the eviction settings.
+
+        As in `Config.options`, `policy` is an index into EVICTION_POLICIES, and `databases` has one bit for each
+        evictable database.
+        """
         self.machine.evaluation.limit(self.machine.self, max_bytes, UINT64_MAX)
         self.machine.evaluation.allow_eviction(self.machine.self, policy, databases)
 
@@ -97,7 +101,10 @@ cdef class HostDriver:
         self.commit()
 
     def follow_date(self, int64_t now_ms, int64_t wall_ms) -> None:
-        """Report that the voters' wall clocks show `wall_ms` at the group's time `now_ms`. Commits any move of the date."""
+        """Report that the voters' wall clocks show `wall_ms` at the group's time `now_ms`.
+
+        If the machine then adjusts its date (its own Unix time), that change is committed.
+        """
         self.machine.evaluation.date(self.machine.self, now_ms, wall_ms)
         self.commit()
 

@@ -50,7 +50,7 @@ cdef enum LockRequest:
 
 
 cdef inline Reader reader_at_wait(const char* request, uint32_t size) noexcept nogil:
-    """Return a reader positioned at the request's time to wait. The reader's `bad` is set unless this is a LOCK_TAKE."""
+    """Return a reader positioned at a LOCK_TAKE's wait timeout. For any other request, the reader's `bad` is set."""
     cdef Reader r = reader_of(request, size)
     if size < 2 or request[0] != LOCK_NAME or request[1] != LOCK_TAKE:
         r.bad = True
@@ -69,7 +69,7 @@ cdef inline uint64_t lock_wait_ms(const char* request, uint32_t size) noexcept n
 
 
 cdef inline Blob* lock_shortened(const char* request, uint32_t size, uint64_t waited_ms) noexcept nogil:
-    """A copy of the request that waits `waited_ms` less, but at least a millisecond. Null without memory."""
+    """Copy the request with its wait timeout reduced by `waited_ms`, to no less than 1 ms. Null if out of memory."""
     cdef Reader r = reader_at_wait(request, size)
     cdef size_t before = r.at - request
     cdef uint64_t wait_ms = 0 if r.bad else take_number(&r)

@@ -107,7 +107,8 @@ cdef bint take(Store* s, Key key, uint64_t holder, int64_t end_ms, Key note, uin
     cdef Vec[char] value
     blocked_touch(&s.head.blocked, OWN_DATABASE, answer_key(holder, name))
     held.holder = holder
-    held.token = token[0] = s.versions.head.version + (not s.head.begun)       # the version of this atomic write
+    # The token is the store's version after this atomic write. Add 1 if the write has not changed anything yet.
+    held.token = token[0] = s.versions.head.version + (not s.head.begun)
     value.borrow(stored, sizeof(stored))
     value.put(&held, sizeof(held))
     if note.size:
@@ -169,8 +170,8 @@ cdef int revoke(Store* s, Key key, uint64_t token, bint frees, Vec[char]* answer
     cdef const Item* item
     cdef Held held
     cdef bint fits
-    # Releases up to 01a181e4 know neither revocation nor EFFECT_LOSE_MORE. While the group's level is below that kind of
-    # effect, a member may still run such a release.
+    # Refuse to revoke while a member may run a release that does not know revocation (up to 01a181e4). Those releases
+    # also lack EFFECT_LOSE_MORE, so they are ruled out once `s.head.kinds` allows that kind of effect.
     if s.head.kinds < EFFECT_LOSE_MORE and not frees:
         put_answer(answer, 0, True)
         return EVALUATION_DONE

@@ -26,7 +26,8 @@ cdef struct Language:
     # These work like the functions of `Evaluation` (_core/evaluation.pxd). `request` includes the language's byte.
     int (*evaluate)(
         Store* store, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil
-    int (*resume)(Store* store, Vec[char]* answer, bint give_up) noexcept nogil       # null if no request pauses
+    # Continues or aborts a paused request. Null if the requests of this language never pause.
+    int (*resume)(Store* store, Vec[char]* answer, bint give_up) noexcept nogil
     # Tries to answer a request while another request is paused. Null if the requests of this language always wait.
     bint (*while_paused)(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
 

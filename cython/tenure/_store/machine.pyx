@@ -87,8 +87,8 @@ cdef void hear_nothing(void* self, uint32_t kind, Key channel, Key text) noexcep
 cdef Journal* journal_of(const Store* s) noexcept nogil:
     """Find the store's journal.
 
-    The journal is registered as a listener for the store's messages only so that it can be found here. The journal
-    ignores the messages.
+    The journal is registered in `s.listeners`, which receive published messages, only so that it can be found here. The
+    journal ignores the messages.
     """
     cdef size_t i
     for i in range(s.listeners.size):
@@ -222,7 +222,8 @@ cdef void machine_fresh(void* self, int64_t fresh_ns, double slowest_rate) noexc
     if shared.fresh_ns.load(memory_order_relaxed) != fresh_ns:
         # relaxed: the release store of `fresh_ns` publishes the rate
         shared.slowest_rate.store(slowest_rate, memory_order_relaxed)
-        # release: pairs with the load in `age_s`, whose caller then sees the state that was published before
+        # release: pairs with the load in `age_s` (views/age.pxd). A reader that sees this value also sees the store's
+        # state that was published before this call.
         shared.fresh_ns.store(fresh_ns, memory_order_release)
 
 
@@ -313,7 +314,10 @@ cdef bint machine_while_paused(void* self, const char* request, uint32_t size, V
 
 
 cdef bint finds_something(const Store* s, const WaitedKey* one) noexcept nogil:
-    """Whether a woken request is worth retrying. A request that waits for an element finds none in a deleted key."""
+    """Whether a blocked request that was woken is worth retrying.
+
+    It is not if the key that woke it no longer exists, unless the request also waits for deletions (`even_gone`).
+    """
     cdef const Waiter* waiter = one.waiter
     return one.which == BY_ID or waiter.even_gone or key_find(
         s.versions.base, &s.versions.head, waiter.database, waiter.keys[one.which]) != NULL
@@ -388,7 +392,8 @@ cdef bint machine_records_reads(const void* self) noexcept nogil:
 cdef size_t machine_own_reads(void* self, const uint64_t** records) noexcept nogil:
     cdef Store* s = <Store*>self
     cdef size_t count
-    store_follow_settings(s)        # a follower notices changed memory settings here
+    # this function is called periodically, so a follower picks up changed memory settings here
+    store_follow_settings(s)
     if s.eviction.databases:
         take_reads(s, store_time_ms(s))
     records[0], count = s.unshared_reads.data, s.unshared_reads.size
@@ -457,7 +462,7 @@ evaluation.tidy = machine_tidy
 # ------------------------------------------------------------------------------------------------------------- Python
 
 @cython.final
-@cython.no_gc_clear             # `store` and `journal` are valid only as long as `view`
+@cython.no_gc_clear             # the garbage collector must not clear `view`, which keeps `store` and `journal` alive
 cdef class KeyValueMachine(EarlierMachine):
     """The key-value store of one group.
 
@@ -592,7 +597,7 @@ cdef class KeyValueMachine(EarlierMachine):
                 end_ms = 0 if item == NULL else date_of(root, end_of(item))
                 if item == NULL or end_ms > until_ms:
                     return 0, found
-                # Keys with the same expiry are never split between two pages.
+                # Keys with the same expiry are never split between two calls, because the cursor is an expiry.
                 if <size_t>len(found) >= most and end_ms != last_ms:
                     return last_ms, found
                 if end_ms > after_ms:
@@ -639,5 +644,5 @@ cdef class KeyValueMachine(EarlierMachine):
         return view_root(<View>self.view).time_ms
 
     def date_ms(self) -> int:
-        """The date: milliseconds since 1970 as the group sees them now. A brief error of a wall clock has no effect."""
+        """The group's current Unix time in milliseconds. A wall clock that is briefly wrong does not affect it."""
         return self.view.date_ms()

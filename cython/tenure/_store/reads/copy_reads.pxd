@@ -50,23 +50,26 @@ cdef inline CopyReader current_of(CopyCell cell):
 
 cdef inline double age_for(const Freshness* freshness, Use* use, double max_age_s) noexcept nogil:
     """Return the copy's age in seconds, and record that a reader has asked for `max_age_s`."""
-    # relaxed: the value is only a hint for polling. A needless store would take the cache line from other readers.
+    # relaxed: the value is only a hint for how often to poll the log. Compare first, because a needless store would
+    # take the cache line from other readers.
     if max_age_s < use.max_age_s.load(memory_order_relaxed):
         use.max_age_s.store(max_age_s, memory_order_relaxed)
     return copy_age_s(freshness)
 
 
 cdef inline bint copy_covers(const Freshness* freshness, Use* use, Key key, double max_age_s) noexcept nogil:
-    """Whether a state that is pinned after this call is recent enough to answer a read of `key`.
+    """Whether this copy of the store is recent enough to answer a read of `key`.
 
-    A `max_age_s` of 0 asks for the linearizable value.
+    The result holds for a state that the caller pins after this call. A `max_age_s` of 0 asks for the linearizable
+    value.
     """
     cdef int i
     if max_age_s > 0:
         return age_for(freshness, use, max_age_s) < max_age_s
     for i in range(use.count):
         if key.size >= use.prefixes[i].size and memcmp(key.bytes, use.prefixes[i].bytes, use.prefixes[i].size) == 0:
-            if not use.read.load(memory_order_relaxed) >> i & 1:        # relaxed: a hint for polling, which orders nothing
+            # relaxed: the bit is only a hint for how often to poll the log, and orders no other access
+            if not use.read.load(memory_order_relaxed) >> i & 1:
                 use.read.fetch_or(<uint64_t>1 << i, memory_order_relaxed)
             return is_leased(freshness, i)
     return False

@@ -30,7 +30,10 @@ PREFIXES = <int>MAX_PREFIXES
 
 @cython.final
 cdef class CopyUse:
-    """Records which `max_age` and which prefixes reads have used. No prefix may begin with another one."""
+    """Records which `max_age` values and key prefixes reads have used, to decide how often to poll the log.
+
+    None of `prefixes` may begin with another one.
+    """
 
     def __cinit__(self, tuple prefixes not None):
         cdef int i
@@ -58,7 +61,7 @@ cdef class CopyUse:
 
 @cython.final
 cdef class CopyReader:
-    """A view of one copy, together with the record of how far that copy may be behind the log."""
+    """A view of one copy of the store, together with the record of how far that copy may be behind the log."""
 
     def __cinit__(self, View view not None, uint32_t freshness_offset, CopyUse owner not None):
         self.view, self.owner, self.use = view, owner, &owner.use
@@ -68,7 +71,7 @@ cdef class CopyReader:
 cdef int64_t get(
         const ReadTarget* target, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
 ) noexcept nogil:
-    cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # an empty key may be null
+    cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # `key` may be null if it is empty
     if key_size > UINT32_MAX or max_age_ns < 0:
         return TENURE_ASK
     if not copy_covers((<CopyReader>target.view).freshness, (<CopyReader>target.view).use, name, max_age_ns * 1e-9):
@@ -85,8 +88,8 @@ cdef class CopyCell:
 
     def __cinit__(self, tuple prefixes not None):
         self.use = CopyUse(prefixes)
-        # The fence gets a lease that is never valid. A fence would allow reads of all keys, but a copy has leases only
-        # on key prefixes.
+        # `ReadSource` needs a `Fence` (the check before a linearizable read), so give it one whose lease is never
+        # valid. A valid lease would allow reads of all keys, but a copy has leases only on key prefixes.
         self.source = ReadSource(Fence(Lease(), AppliedIndex()))
 
     @property
@@ -113,14 +116,17 @@ cdef class CopyCell:
         return INFINITY if reader is None or not is_ours(reader.view) else copy_age_s(reader.freshness)
 
     def has_lease(self, int number) -> bool:
-        """Whether the prefix with this number is leased. The call does not count as a read of that prefix."""
+        """Whether the key prefix at index `number` has a valid lease. The call is not recorded as a read of it."""
         cdef CopyReader reader = current_of(self)
         if reader is None or not is_ours(reader.view) or not 0 <= number < MAX_PREFIXES:
             return False
         return is_leased(reader.freshness, number)
 
     def covers(self, bytes prefix not None) -> bool:
-        """Whether a state that is pinned after this call has the linearizable values of all keys with this prefix."""
+        """Whether a valid lease covers all keys that begin with `prefix`.
+
+        If so, a state that the caller pins after this call has the linearizable values of those keys.
+        """
         cdef CopyReader reader = current_of(self)
         cdef Key key
         key_of(prefix, &key)
