@@ -83,7 +83,7 @@ class KeyValueMachine(EarlierMachine):
     def time_ms(self) -> int:
         """The group's time as of the committed state. Keys with an expiry up to this time have expired."""
     def date_ms(self) -> int:
-        """The date: milliseconds since 1970 as the group sees them now.
+        """The group's current Unix time in milliseconds.
 
-        A brief error of a wall clock has no effect.
+        A wall clock that is briefly wrong does not affect it.
         """
