@@ -1,5 +1,5 @@
 // The memory layout of waiters and inboxes; the logic is in waiter.pyx. An inbox holds a reference to each waiter
-// queued in it, and a waiter holds a reference to its inbox, so neither is freed while the other needs it.
+// queued in it. A waiter holds a reference to its inbox only until it is answered, so the two never form a cycle.
 #pragma once
 #include <atomic>
 #include <cstdint>

@@ -27,7 +27,7 @@ cdef extern from "tenure/_host/waiter.hpp" namespace "tenure" nogil:
         uint64_t term
         uint64_t leader             # the leader's id, as a hint with ERR_NOT_LEADER; 0 = unknown
         Blob* value                 # owned; null = none
-        Inbox* inbox                # where the answered waiter is queued; null: the caller waits on `done`
+        Inbox* inbox                # where the answer will queue the waiter; null: answered, or the caller waits on `done`
         void* tag                   # opaque; for the caller's use
 
     Waiter* waiter_new() noexcept   # starts with two references: the caller's and the answering side's

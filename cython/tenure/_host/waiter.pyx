@@ -55,7 +55,10 @@ cdef void waiter_answer(
     waiter.term = term
     waiter.leader = leader
     waiter.value = value
-    inbox = inbox_retain_of(waiter)
+    # This thread takes the waiter's reference to the inbox. Otherwise a queued waiter and its inbox would keep each
+    # other alive after the asyncio loop has ended.
+    inbox = waiter.inbox
+    waiter.inbox = NULL
     # release: a thread that sees `done` sees the fields above
     waiter.done.store(1, memory_order_release)
     if inbox == NULL:
@@ -120,11 +123,6 @@ cdef void caller_answer(
         caller.completion.done(caller.completion, code, index, term, leader, value)
     else:
         waiter_answer(caller.waiter, code, index, term, leader, value)
-
-
-cdef Inbox* inbox_retain_of(Waiter* waiter) noexcept nogil:
-    from_waiter = waiter.inbox
-    return inbox_retain(from_waiter) if from_waiter != NULL else NULL
 
 
 cdef int waiter_wait(Waiter* waiter, int64_t deadline_ns) noexcept nogil:

@@ -308,6 +308,32 @@ def test_the_answers_of_interrupted_writes_are_freed(tmp_path):
     assert int(finish(process, silent=False)) < 10  # MiB, of the 20 that no caller took
 
 
+def test_event_loops_that_end_before_their_answers_leave_no_descriptors(tmp_path):
+    process = start_process(
+        tmp_path,
+        """
+        import asyncio, gc
+
+        async def leave_a_write_behind():
+            write = asyncio.create_task(engine.aio.propose(b"x", timeout=3600))
+            await asyncio.to_thread(applying.wait)
+            write.cancel()
+
+        engine = open_engine()
+        before = len(os.listdir("/proc/self/fd"))
+        for _ in range(20):
+            gate.clear()
+            applying.clear()
+            asyncio.run(leave_a_write_behind())
+            gate.set()
+            engine.propose(b"y", timeout=3600)
+        gc.collect()
+        print(len(os.listdir("/proc/self/fd")) - before)
+        """,
+    )
+    assert int(finish(process, silent=False)) < 10  # the engine keeps that of the last loop, and opens files of its own
+
+
 def test_exiting_closes_what_was_left_open(tmp_path):
     process = start_process(
         tmp_path,
