@@ -310,7 +310,7 @@ cdef class Driver:
 
     @property
     def offset_ms(self) -> int:
-        """What to add to the group's time (the shared clock for TTLs) to get Unix time."""
+        """What to add to the group's time (the shared clock for TTLs) to get Unix time as the group sees it."""
         return self.store.versions.head.offset_ms
 
     @property

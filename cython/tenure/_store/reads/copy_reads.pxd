@@ -68,7 +68,7 @@ cdef inline bint copy_covers(const Freshness* freshness, Use* use, Key key, doub
         return age_for(freshness, use, max_age_s) < max_age_s
     for i in range(use.count):
         if key.size >= use.prefixes[i].size and memcmp(key.bytes, use.prefixes[i].bytes, use.prefixes[i].size) == 0:
-            # relaxed: the bit is only a hint for how often to poll the log, and orders no other access
+            # relaxed: the bit is only a hint to poll the log and renew this lease, and orders no other access
             if not use.read.load(memory_order_relaxed) >> i & 1:
                 use.read.fetch_or(<uint64_t>1 << i, memory_order_relaxed)
             return is_leased(freshness, i)

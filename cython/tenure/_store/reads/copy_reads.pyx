@@ -30,8 +30,9 @@ PREFIXES = <int>MAX_PREFIXES
 
 @cython.final
 cdef class CopyUse:
-    """Records which `max_age` values and key prefixes reads have used, to decide how often to poll the log.
+    """Records which `max_age` values and key prefixes reads have used.
 
+    That record decides how often the process polls the log, and which prefixes it asks to lease.
     None of `prefixes` may begin with another one.
     """
 

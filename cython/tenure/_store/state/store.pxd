@@ -153,7 +153,7 @@ cdef inline int64_t date_of(const Root* root, int64_t time_ms) noexcept nogil:
 cdef bint store_follow_settings(Store* store) noexcept nogil
 
 # Returns the memory limit in force, or less if large values would exhaust the address space first. A large value takes
-# up to twice its size in address space; `unusable` is the address space wasted so far.
+# up to twice its size in address space; `unusable` is the address space that is currently wasted.
 cdef inline uint64_t reachable_limit(uint64_t max_bytes, uint64_t addresses, uint64_t unusable) noexcept nogil:
     return min(max_bytes, max(max_bytes, addresses // 8 * 7, unusable + 1) - unusable)
 
@@ -182,7 +182,8 @@ cdef void store_follow(Store* store) noexcept nogil
 # `now_ms`. Once those clocks have differed from the date for a minute, a separate atomic write corrects the date.
 cdef void store_follow_date(Store* store, int64_t now_ms, int64_t wall_ms) noexcept nogil
 # Begins an atomic write at the group's time `now_ms`, and takes a savepoint in `into` unless that is null. The write's
-# changes are logged together, and `store_undo` reverts all of them.
+# changes are logged together, and `store_undo` reverts all of them. Time never goes back: if the store has already
+# used a later time than `now_ms`, the write gets that time.
 cdef void store_atomic_write(Store* store, int64_t now_ms, Savepoint* into) noexcept nogil
 cdef void store_undo(Store* store, const Savepoint* to) noexcept nogil
 # Whether the current atomic write has changed anything.

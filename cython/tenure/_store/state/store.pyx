@@ -433,8 +433,9 @@ cdef inline bint copy_into(Vec[char]* copy, Key* bytes) noexcept nogil:
 
 cdef inline bint put_expiry_event(
         Store* s, uint32_t event_class, const char* event, uint32_t database, Key key, uint32_t field_size) noexcept nogil:
-    """Emit a keyspace event for an expired key or field, unless the events would make the log entry too large.
+    """Emit a keyspace event for an expired key or field, unless the log might then refuse the removal.
 
+    Only the size of this removal with its events is checked, not that of the entry so far.
     The key may be logged five times: once in the removal, and once in each of up to four events.
     """
     return 5 * <uint64_t>key.size + field_size > s.head.max_value_size or put_event(&s.head, event_class, event, database, key)
@@ -481,7 +482,8 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
 cdef void dismiss_waiters(Store* s, Key key) noexcept nogil:
     """If the expiring key is a lock, cancel the requests that the holder's process has queued for that lock.
 
-    A process that lets a lock expire has probably stalled; see locks.pxd.
+    A process that lets a lock expire has probably stalled. Only requests whose client will ask again are cancelled;
+    see locks.pxd.
     """
     cdef uint32_t note_offset = 24
     if key.size < 4 or memcmp(key.bytes, b"lock", 4) != 0:

@@ -59,7 +59,11 @@ ctypedef object (*Lookup)(View view, Pin pin, Query* query, tuple keys)
 
 
 class Answer(enum.Enum):
-    """Returned in place of a value. UNDECIDED: the key may have expired, but the state does not confirm that yet."""
+    """Returned in place of a value. UNDECIDED: the read cannot be answered from local memory alone.
+
+    From a view, it means that the key may have expired, but the state does not confirm that yet. `LeaseReads` also
+    returns it for other reasons, such as a missing lease.
+    """
 
     UNDECIDED = "undecided"
 
