@@ -207,8 +207,8 @@ cdef void follow_cell(Versions* v, Hold** hold, uint64_t content) noexcept nogil
 cdef void follow_holds(Versions* v, Attachment* a) noexcept nogil:
     """Make the store keep each state that the process lists in `page.cells`. A cell is 0, or 1 + a state's version."""
     # seq_cst: pairs with the increment in `write_cell` (attached.pyx). A reader fills a cell while it has the state
-    # pinned, and then checks the pin. So either this load sees the new cell, or the reader sees that its pin was
-    # revoked.
+    # pinned, and then checks the pin. This thread revokes pins before this load. So either this load sees the
+    # increment, and with it the new cell, or the reader sees that its pin was revoked.
     cdef uint64_t changes = a.page.cells_changes.load(memory_order_seq_cst)
     cdef size_t i, used
     if changes == a.cells_changes:

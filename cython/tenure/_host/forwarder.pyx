@@ -283,8 +283,8 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
         blob_release(d.command)
         d.command = copy
     d.flags |= CAME_BACK
-    # For a blocked request, the evaluator has already reset the caller's claim (`waiter.pyx`) to OPEN. Resetting the
-    # claim again is harmless.
+    # If the request was blocked on this member, the evaluator has already reset the caller's claim (`waiter.pyx`) to
+    # OPEN. Resetting the claim again is harmless.
     put_back(d)
     if caller_gave_up(&d.caller):
         return False

@@ -8,7 +8,8 @@ from libc.stdint cimport int64_t
 from tenure._host.member cimport Member
 from tenure._storage.directory cimport Directory
 
-# Call before the host starts. Restores the group's time from the data directory, if an earlier process saved it.
+# Call before the host starts. Restores the group's time from the data directory, if an earlier process saved it
+# since the machine last booted.
 cdef void timekeeper_open(Member* m, const Directory* directory) noexcept nogil
 # Call after each Raft message, to advance the state machine's clock to the group's time. A read that the leader has
 # confirmed then sees a time no earlier than the leader's time at the confirmation.

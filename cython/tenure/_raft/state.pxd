@@ -63,7 +63,8 @@ cdef struct Progress:
     uint64_t id
     uint64_t match          # highest index known to be durable on the member
     uint64_t next           # first index that the next append carries;  match < next
-    uint64_t sent_commit    # the highest commit index sent to the member, whether or not it has arrived
+    # The highest commit index that is in flight to the member or has arrived. Lowered when appends may have been lost.
+    uint64_t sent_commit
     uint64_t pending_snapshot
     uint8_t state           # ProgressState
     bint paused             # send no append until the member answers an append or a heartbeat

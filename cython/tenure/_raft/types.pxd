@@ -216,9 +216,9 @@ cdef struct Message:
     uint64_t word_term
     uint64_t word_index
     int64_t stamp_ns        # APP, HEARTBEAT, SNAP: the sender's clock before sending; echoed by the reply; 0 = none
-    # APP, HEARTBEAT, SNAP: how long the receiver is asked to vote for no other member; 0 = no promise is asked for
+    # APP, HEARTBEAT, SNAP: how long the receiver is asked to vote for no member but the sender; 0 = not asked
     int64_t promise_ns
-    int64_t promised_ns     # reply: how long the replier promises to vote for no other member; 0 = no promise
+    int64_t promised_ns     # reply: how long the replier promises to vote for no member but the leader; 0 = none
     int64_t peer_clock_ns   # reply: the replier's clock when it read the message; 0 = unknown
     int64_t remaining_ns    # rejected PRE_VOTE_RESP: how long a promise still forbids the vote; 0 = another reason
     int64_t time_ns         # APP, HEARTBEAT, SNAP, READ_INDEX_RESP, reply: the group's time (group_time.pyx); 0 = unknown

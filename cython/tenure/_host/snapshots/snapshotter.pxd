@@ -33,7 +33,7 @@ cdef enum SnapshotJobKind:
     JOB_FORGET = 6              # removes the group's partly received files. The job is not returned to the loop
     JOB_IDENTIFY = 7            # writes `member_id` and `start_counter` to the directory's identity file
     # Writes `ahead_ns` to disk (_storage/time_note.pxd). That is the clock that the group's members share for TTLs,
-    # minus this host's monotonic lease clock. The job is not returned to the loop.
+    # minus this host's lease clock (`clock_now_ns`). The job is not returned to the loop.
     JOB_NOTE_TIME = 8
 
 cdef struct SnapshotJob:
@@ -53,7 +53,8 @@ cdef struct SnapshotJob:
     bint in_full
     size_t wanted
     Vec[char] chunk
-    # The result of the last JOB_STORE, owned by the job: a complete, verified state whose snapshot file is durable.
+    # Owned by the job. After the JOB_STORE of the last chunk: a complete, verified state whose snapshot file is
+    # durable. For JOB_DISCARD: the state to free.
     void* load
     uint64_t bytes
     uint64_t member_id
