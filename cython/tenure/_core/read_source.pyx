@@ -57,8 +57,8 @@ cdef class ReadSource:
             source_open(self.source, &target)
 
     def __dealloc__(self):
-        # Close the source only if `keeps` owns the target's memory, which may be freed with this object. Otherwise the
-        # memory belongs to `source.fence`, which lives as long as the source, so remaining handles can go on reading.
+        # C handles may outlive this object. If `self.keeps` is set, it owns the memory that they read and may be freed
+        # now, so close the source first. Otherwise they read only `source.fence`, which lives as long as the source.
         if self.keeps is not None:
             source_withdraw(self.source)
         source_release(self.source)

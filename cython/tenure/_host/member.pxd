@@ -54,7 +54,8 @@ cdef void member_watch_lease(Member* m, int64_t now_ns) noexcept nogil
 cdef void member_tick(Member* m, int64_t now_ns, int64_t monotonic_ns, int64_t stall_limit_ns) noexcept nogil
 # For how many ticks the loop may sleep: up to and including the next tick that does more than advance counters.
 cdef int32_t member_rest_ticks(const Member* m) noexcept nogil
-# When a tick is needed to detect a stalled disk (CLOCK_MONOTONIC), regardless of `member_rest_ticks`. INT64_MAX: never.
+# Returns the time (CLOCK_MONOTONIC) at which the pending log writes count as stalled; INT64_MAX if none is pending.
+# The loop must tick then, even if `member_rest_ticks` allows a longer sleep.
 cdef int64_t member_due_ns(const Member* m, int64_t stall_limit_ns) noexcept nogil
 cdef void member_written(Member* m, WriteJob* job, int64_t now_ns) noexcept nogil
 cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil

@@ -184,7 +184,8 @@ cdef void serve_chunk(
         Member* m, uint64_t to, const SnapshotData* head, const SnapshotBytes* bytes_of, int64_t monotonic_ns) noexcept nogil:
     """Handle a peer's request for a chunk, by asking the snapshot thread to read it.
 
-    `bytes_of` identifies the peer's partial file. It is null if the peer runs an older build.
+    `bytes_of` has the size and checksum of the snapshot file that the peer has begun to download, since two members'
+    files for one index may differ. It is null if the peer runs an older build.
     """
     cdef Progress* p = progress_of(m.raft, to)
     cdef SnapshotPeer* peer = peer_of(m, to)
