@@ -21,7 +21,8 @@ pytestmark = [
 def test_invalidations_keep_their_guarantee_for_callers_of_both_releases(tmp_path, seed, long):
     if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode != 0:
         pytest.skip("mounting small disks needs root")
-    campaign = FaultsOfHosts(tmp_path, seed, former=previous_packages(full_name("39ca597c")), lifetime_s=1800)
+    former = previous_packages(full_name("39ca597c"), commands=True)  # its workers import `tenure.sim`
+    campaign = FaultsOfHosts(tmp_path, seed, former=former, lifetime_s=1800)
     print(report := campaign.run(rounds=4 if long else 1))
     assert not report.wrong, "\n\n".join(report.wrong)
     assert report.operations["cached results in the former release"]

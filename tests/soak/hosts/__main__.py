@@ -12,7 +12,7 @@ from tests.soak.hosts.campaign import FaultsOfHosts
 
 
 def run(folder: Path, options: argparse.Namespace) -> Report:
-    former = previous_packages(full_name(options.beside)) if options.beside else None
+    former = previous_packages(full_name(options.beside), commands=True) if options.beside else None
     lifetime_s = int(options.seconds) + 600
     campaign = FaultsOfHosts(folder, options.seed, reads=options.reads, lifetime_s=lifetime_s, former=former)
     return campaign.run(rounds=options.rounds, operations=options.operations, limit_s=options.seconds)
