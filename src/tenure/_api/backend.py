@@ -12,12 +12,12 @@ backend's default. Any thread may call anything.
 from __future__ import annotations
 
 import asyncio
-import logging
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from tenure._api.changes import page_of, range_around
 from tenure._api.monitor import Monitor
+from tenure._process.fork_gate import get_logger
 from tenure.errors import Closed
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ __all__ = [
     "backend_of",
 ]
 
-logger = logging.getLogger("tenure.locks")
+logger = get_logger("tenure.locks")
 
 ANY_OUTCOME = "it may take effect now, later or never"  # ends the message of an `OutcomeUnknown`
 DIAGNOSIS_S = 0.1  # the longest that an error waits for its diagnosis

@@ -7,13 +7,13 @@ its kind of mark only after it has refused a cache's write.
 
 from __future__ import annotations
 
-import logging
 import math
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 from tenure._api import commands, spans
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 __all__ = ["mark", "mark_async", "mark_for_older_leader"]
 
-logger = logging.getLogger("tenure")
+logger = get_logger("tenure")
 
 ASK_AGAIN_S = 5.0
 CHOICES = {True: b"YES", False: b"NO", None: b"DEFAULT"}

@@ -5,11 +5,11 @@ With a valid read lease, the check needs no network call.
 
 from __future__ import annotations
 
-import logging
 from typing import TYPE_CHECKING
 
 from tenure._api import reads
 from tenure._api.commands import deadline_of, left_of
+from tenure._process.fork_gate import get_logger
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 __all__ = ["is_ready", "is_ready_async"]
 
-logger = logging.getLogger("tenure.coordinator")
+logger = get_logger("tenure.coordinator")
 
 
 def is_ready(groups: Groups, timeout: Duration) -> bool:

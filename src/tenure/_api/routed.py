@@ -5,12 +5,12 @@ Each group has a *part*: a store of that group alone, which takes every key, and
 
 from __future__ import annotations
 
-import logging
 from typing import TYPE_CHECKING, TypeVar
 
 from tenure._api.commands import key_bytes
 from tenure._api.groups import Groups, only_owner
 from tenure._api.keyvalue import KeyValue
+from tenure._process.fork_gate import get_logger
 from tenure.errors import SpansGroups
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 __all__ = ["OneGroup", "RoutedKeyValue"]
 
-logger = logging.getLogger("tenure")
+logger = get_logger("tenure")
 
 T = TypeVar("T")
 

@@ -13,12 +13,14 @@ from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import TYPE_CHECKING
 
+from tenure._process.fork_gate import get_logger
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 __all__ = ["check_text", "collected", "report"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 PLACEHOLDER = re.compile(
     r"\$\{[^}]*\}|\$\([^)]*\)|\{\{.*\}\}"  # of shells, Kubernetes and templates

@@ -28,7 +28,6 @@ from __future__ import annotations
 import dataclasses
 import difflib
 import itertools
-import logging
 import os
 import tomllib
 from fractions import Fraction
@@ -39,6 +38,7 @@ from tenure._configuration.doubts import check_text
 from tenure._configuration.groups import Layout, layout_of
 from tenure._configuration.member_table import MemberAddresses
 from tenure._configuration.sizes import size_in_bytes
+from tenure._process.fork_gate import get_logger
 from tenure.adapters.dynamodb.access_keys import read_access_keys
 from tenure.admin.address import split_address
 from tenure.admin.server import check_token
@@ -67,7 +67,7 @@ __all__ = [
     "setting_value",
 ]
 
-logger = logging.getLogger("tenure.serve")
+logger = get_logger("tenure.serve")
 
 FOR_CLIENTS = ("redis", "dynamodb", "admin")
 LISTENS = ("listen", *(f"{name}_listen" for name in FOR_CLIENTS))

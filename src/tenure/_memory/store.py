@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import logging
-
 from tenure._memory.backend import MemoryBackend, PlainGroup
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
 from tenure.store import WithoutMember
 
 __all__ = ["MemoryStore"]
 
-logger = logging.getLogger("tenure")
+logger = get_logger("tenure")
 
 KEEPS_NOTHING = (
     "the store is memory://, so it keeps nothing when this process ends, and shares no key, lock or limit with "

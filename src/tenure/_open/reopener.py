@@ -6,7 +6,6 @@ It has a thread only between the failure and the new member. The holder of a sha
 from __future__ import annotations
 
 import gc
-import logging
 import threading
 import time
 import weakref
@@ -14,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from tenure._core.read_source import ReadHandle
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import this_process
 from tenure._process.greenlets import starter
 from tenure._store.reads.native_reads import point_at_member
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Reopener"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 POLL_S = 0.2
 

@@ -15,13 +15,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._api import problems
 from tenure._core.clock import now_ns
+from tenure._process.fork_gate import get_logger
 
 if TYPE_CHECKING:
     from tenure._postgresql.rows import Row
 
 __all__ = ["DRIFT", "GroupTime", "Instant", "now"]
 
-logger = logging.getLogger("tenure.postgresql")
+logger = get_logger("tenure.postgresql")
 
 DRIFT = 1 / 8  # the fraction by which a lease clock may run fast or slow
 SLACK_MS, MAX_SLACK_MS = 250, 5000

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from tenure._api import problems
 from tenure._postgresql.errors import NO_KEY, STANDBY, ServerError
+from tenure._process.fork_gate import get_logger
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 
 __all__ = ["CREATED", "Installer"]
 
-logger = logging.getLogger("tenure.postgresql")
+logger = get_logger("tenure.postgresql")
 
 CREATED = "%s was created, and is empty. If you meant to restore it, drop the schema %s first, and use create=False"
 FORBIDDEN = "it does not exist, and create=False forbids creating it: restore it, or run what `{}` prints"

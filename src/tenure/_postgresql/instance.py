@@ -31,6 +31,7 @@ from tenure._postgresql.servers import REPLACED, Servers
 from tenure._postgresql.tables import Tables
 from tenure._process.background import background
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import this_process
 from tenure.engine._runtime.machines import load_request_languages
 from tenure.errors import Closed, NewerFormat, OutcomeUnknown
@@ -46,7 +47,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Instance", "Terms"]
 
-logger = logging.getLogger("tenure.postgresql")
+logger = get_logger("tenure.postgresql")
 
 FIRST_RETRY_S, LAST_RETRY_S = 0.02, 1.0
 BACK_OFF_S = 0.2  # after an append that the server has not taken

@@ -19,6 +19,7 @@ from tenure._postgresql.calls import new_id
 from tenure._postgresql.errors import ServerError
 from tenure._postgresql.tables import Snapshot
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Maintenance"]
 
-logger = logging.getLogger("tenure.postgresql")
+logger = get_logger("tenure.postgresql")
 
 SNAPSHOT_BYTES = 2 << 20  # a snapshot is due after this many bytes of rows, or the store's size if that is larger
 SWEEP_POSTS, SWEEP_S = 1000, 30.0  # a process deletes expired posts after this many posts or seconds

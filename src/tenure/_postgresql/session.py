@@ -19,6 +19,7 @@ from tenure._postgresql.connection import Connection
 from tenure._postgresql.errors import ServerError, Silence, of_statement
 from tenure._process.background import background
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 
 __all__ = ["GrowingTimeout", "Session"]
 
-logger = logging.getLogger("tenure.postgresql")
+logger = get_logger("tenure.postgresql")
 
 RENEWAL_S = 60.0  # a connection is replaced after this, to follow DNS (rule 21), or closed if it was idle as long
 NEXT_ATTEMPT_S = 2.0  # the initial delay after a failed replacement

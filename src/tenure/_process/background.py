@@ -19,7 +19,6 @@ import collections
 import contextlib
 import contextvars
 import errno
-import logging
 import math
 import select
 import selectors
@@ -29,6 +28,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess, this_process
 from tenure._process.greenlets import start_like_the_host, unpatched
 from tenure._process.hosts import block_uwsgi_signals, may_keep_threads, unblock_signals
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Background", "Overdue", "background", "sleep"]
 
-logger = logging.getLogger("tenure.background")
+logger = get_logger("tenure.background")
 
 T = TypeVar("T")
 

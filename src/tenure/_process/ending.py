@@ -18,7 +18,6 @@ from __future__ import annotations
 import _signal  # type: ignore[import-not-found]
 import atexit
 import contextlib
-import logging
 import math
 import os
 import signal
@@ -28,6 +27,7 @@ import weakref
 from typing import TYPE_CHECKING
 
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, main_stack, stack_of
@@ -41,7 +41,7 @@ __all__ = ["closing", "finish", "finishing_work", "giving_back", "pausing_work",
 with contextlib.suppress(RuntimeError):  # the main thread has ended already
     import concurrent.futures.thread  # noqa: F401 - the later hook runs first, and this adds that of the pools
 
-logger = logging.getLogger("tenure.background")
+logger = get_logger("tenure.background")
 
 IS_FREE_THREADED = "t" in getattr(sys, "abiflags", "")
 IDLE_POOLS_S = 0.5  # in which Python joins the threads of idle pools

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import threading
 from functools import partial
 from typing import TYPE_CHECKING
 
+from tenure._process.fork_gate import get_logger
 from tenure._remote.cluster_replies import encoded_map
 from tenure._remote.sightings import Observer, Seen, Sighting
 from tenure.engine._directory.share import Share
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 __all__ = ["GroupMap"]
 
-logger = logging.getLogger("tenure.serve")
+logger = get_logger("tenure.serve")
 
 FIRST_ROUND_S = 2.0
 UNSEEN = Sighting(Seen.SILENT, "it has not answered yet")

@@ -6,12 +6,12 @@ and `Route` probes it with a read. The client switches once another member has a
 
 from __future__ import annotations
 
-import logging
 import math
 from typing import TYPE_CHECKING
 
 from tenure._api.codec import ReplyError
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure._remote.protocol import WRONG_GROUP, fields_of
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 __all__ = ["DIAL_S", "QUIET_S", "STEP_S", "Member", "NotSentError", "quiet_limit_s"]
 
-logger = logging.getLogger("tenure")
+logger = get_logger("tenure")
 
 DIAL_S = 2.0
 QUIET_S = 0.5  # a member is probed after at most this much silence

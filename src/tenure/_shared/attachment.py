@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import os
 import select
 import socket
@@ -12,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import is_uwsgi_master
 from tenure._process.mutex import new_mutex
 from tenure._process.signals import under_lock
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Attachment"]
 
-logger = logging.getLogger("tenure.sharing")
+logger = get_logger("tenure.sharing")
 
 MAX_IDLE = 32  # channels that are kept for later calls
 MAX_CHANNELS = 64  # of threads that have one to themselves; each costs the holder a descriptor
@@ -112,7 +112,7 @@ class Attachment:
         message, _ = receive(self.connection)
         if isinstance(message, tuple):
             name, level, text = message
-            logging.getLogger(name).log(level, "%s", text)
+            get_logger(name).log(level, "%s", text)
         elif isinstance(message, dict) and "plan" in message:
             self.farewell = message
 

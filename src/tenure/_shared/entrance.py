@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import logging
 import select
 import socket
 from typing import TYPE_CHECKING
 
 from tenure._host.greeter import Greeter
+from tenure._process.fork_gate import get_logger
 from tenure._shared.descriptors import hang_up, private, private_pair
 from tenure._shared.messages import receive_descriptors
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Entrance"]
 
-logger = logging.getLogger("tenure.sharing")
+logger = get_logger("tenure.sharing")
 
 
 class Entrance:

@@ -11,7 +11,6 @@ from __future__ import annotations
 import collections
 import contextlib
 import errno
-import logging
 import os
 import socket
 import threading
@@ -19,6 +18,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from tenure._core.reserve import must_refuse
+from tenure._process.fork_gate import delaying_forks, get_logger
 from tenure._process.forks import this_process
 from tenure._shared.deaths import DeathWatch
 from tenure._shared.descriptors import hang_up, private_descriptors, private_pair
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Holder"]
 
-logger = logging.getLogger("tenure.sharing")
+logger = get_logger("tenure.sharing")
 
 WAITING_QUERIES = {"verify_leader", "wait_for_leader"}  # any number of them may be open during an outage
 
@@ -51,7 +51,8 @@ CHECK_MS = 1000  # between two checks of the socket's file, and of the reasons f
 def tenant_for(directory: SharedDirectory, arguments: Mapping[str, Any], channel_listener: int) -> Tenant:
     if "postgresql" not in arguments:
         return MemberTenant(directory.path, arguments, channel_listener)
-    from tenure._shared.postgresql.tenant import CopyTenant
+    with delaying_forks():
+        from tenure._shared.postgresql.tenant import CopyTenant
 
     return CopyTenant(arguments, channel_listener)
 

@@ -8,7 +8,6 @@ starter's environment and working directory, so that relative paths keep their m
 from __future__ import annotations
 
 import contextlib
-import logging
 import os
 import signal
 import subprocess
@@ -17,6 +16,7 @@ import threading
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import is_uwsgi_master
 from tenure._shared.deaths import pidfd_of_parent
 from tenure._shared.descriptors import between_forks, private_pair
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 __all__ = ["start_keeper"]
 
-logger = logging.getLogger("tenure.sharing")
+logger = get_logger("tenure.sharing")
 
 
 def start_keeper(directory: SharedDirectory, claim: Descriptor, plan: Plan, *, outlives: bool) -> socket.socket:

@@ -15,7 +15,6 @@ from __future__ import annotations
 import atexit
 import contextlib
 import gc
-import logging
 import math
 import socket
 import sys
@@ -26,6 +25,7 @@ from typing import TYPE_CHECKING, Any
 from tenure._api.sessions import Session
 from tenure._core.clock import now_ns
 from tenure._process import ending
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
 from tenure._process.hosts import block_uwsgi_signals, is_server_worker, starves_greenlets, unblock_signals
 from tenure._process.mutex import new_mutex
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Link", "links_of_process"]
 
-logger = logging.getLogger("tenure.sharing")
+logger = get_logger("tenure.sharing")
 
 POLL_S = 0.005  # while another process opens or closes the member
 RETRY_S = 0.5  # after the member could not be opened

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import time
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -21,6 +20,7 @@ from tenure._api.repetitions import as_repetition
 from tenure._api.sessions import REPEATED_S
 from tenure._host.local_front import CALL, FENCE
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure._shared.channels import GRACE_S, NOT_SENT
 from tenure._shared.link import POLL_S, links_of_process
 from tenure._shared.messages import ERROR, check_plain, receive, send, unframed
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Arguments", "Attempts", "SocketBackend", "SocketMonitor"]
 
-logger = logging.getLogger("tenure.sharing")
+logger = get_logger("tenure.sharing")
 
 OPEN_S = 120.0  # for another process to load the member's data
 ANSWER_S = 0.5  # for the holder's Python threads, on top of a call's own limit

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from tenure._host.exporter import Exporter
 from tenure._host.local_front import LocalFrontEnd
+from tenure._process.fork_gate import delaying_forks
 from tenure._shared import deaths
 from tenure.engine._arguments import MemberArguments
 from tenure.engine._opening import open_engine
@@ -108,8 +109,9 @@ class MemberTenant:
         self._endpoints = contextlib.ExitStack()
         try:
             if given.admin is not None:
-                from tenure.admin.embedded import start_admin
-                from tenure.coordinator.coordinator import Coordinator
+                with delaying_forks():
+                    from tenure.admin.embedded import start_admin
+                    from tenure.coordinator.coordinator import Coordinator
 
                 self._endpoints.enter_context(start_admin(self.engine, Coordinator(self.engine), given))
         except BaseException:
@@ -159,8 +161,9 @@ class MemberTenant:
 
     def _member_report(self) -> dict[str, Any]:
         """For the collectors of attached processes."""
-        from tenure.admin.embedded import report_of
-        from tenure.coordinator.coordinator import Coordinator
+        with delaying_forks():
+            from tenure.admin.embedded import report_of
+            from tenure.coordinator.coordinator import Coordinator
 
         self._report = self._report or report_of(Coordinator(self.engine))
         return self._report.status()

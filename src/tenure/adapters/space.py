@@ -6,9 +6,9 @@ it several times, so it must have no effects except its result and what it write
 
 from __future__ import annotations
 
-import logging
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast
 
+from tenure._process.fork_gate import get_logger
 from tenure.config import Config
 from tenure.engine.protocol import State, healthy
 
@@ -23,7 +23,7 @@ __all__ = ["OWN", "Reader", "Space", "StoreSpace", "Writer"]
 
 T = TypeVar("T")
 
-logger = logging.getLogger("tenure.dynamodb")
+logger = get_logger("tenure.dynamodb")
 
 OWN = 16  # the database that no Redis client can select or flush
 

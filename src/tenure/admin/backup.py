@@ -6,9 +6,9 @@ import contextlib
 import http.client
 import io
 import json
-import logging
 from typing import IO, TYPE_CHECKING, Any
 
+from tenure._process.fork_gate import get_logger
 from tenure.admin import wire
 from tenure.admin.client import MAX_BYTES, SLACK_S, ask_status, connection_to
 from tenure.engine.native import NativeEngine
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from http.server import BaseHTTPRequestHandler
     from pathlib import Path
 
-logger = logging.getLogger("tenure.admin")
+logger = get_logger("tenure.admin")
 
 CONTENT_TYPE = "application/zip"
 STALL_S = 60.0  # for a client to accept the next part of the archive

@@ -8,11 +8,11 @@ knows admin addresses, which the group itself does not: from the settings, and f
 from __future__ import annotations
 
 import contextlib
-import logging
 import threading
 from collections import Counter
 from typing import TYPE_CHECKING, Any, cast
 
+from tenure._process.fork_gate import get_logger
 from tenure.admin import wire
 from tenure.admin.host_operations import Leaders, take_snapshots
 from tenure.engine.protocol import Change, Members
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 __all__ = ["MemberControl"]
 
-logger = logging.getLogger("tenure.admin")
+logger = get_logger("tenure.admin")
 
 AT_A_TIME = 4
 

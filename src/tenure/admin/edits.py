@@ -6,7 +6,6 @@ that may be a secret. Any thread.
 
 from __future__ import annotations
 
-import logging
 from typing import TYPE_CHECKING, Any
 
 from tenure._api import reads
@@ -20,6 +19,7 @@ from tenure._api.views import WriteBuffer
 from tenure._observation.inspection import OWN, inspect
 from tenure._observation.service import digest_of, is_secret, is_setting
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure.admin import wire
 from tenure.admin.contents import (
     ASKING_S,
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 __all__: list[str] = []
 
-logger = logging.getLogger("tenure.admin")
+logger = get_logger("tenure.admin")
 
 
 def switch_flag(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:

@@ -28,6 +28,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from tenure._core.reserve import must_refuse
 from tenure._observation.store_report import StoreReport
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import this_process
 from tenure.admin import page, wire
 from tenure.admin.report import metrics_text, status_for
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
 
 __all__ = ["AdminServer", "check_token"]
 
-logger = logging.getLogger("tenure.admin")
+logger = get_logger("tenure.admin")
 
 AT_A_TIME = 8
 REQUEST_S = 5.0  # to send a request, and to read the response

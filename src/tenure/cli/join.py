@@ -16,13 +16,13 @@ from __future__ import annotations
 
 import dataclasses
 import json
-import logging
 import math
 import threading
 import time
 from typing import TYPE_CHECKING, Any
 
 from tenure._configuration.settings_file import MemberAddresses, Settings, config_table, parse_config, parse_settings
+from tenure._process.fork_gate import get_logger
 from tenure.admin import AdminClient, client_tls
 from tenure.admin.address import split_address
 from tenure.admin.invitation import NOT_SHARED, SHARE_MARK, invitation_of
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Invitation", "Joiner", "invitation_json", "invite", "joining_settings"]
 
-logger = logging.getLogger("tenure.serve")
+logger = get_logger("tenure.serve")
 
 FILE_NAME = "joined"
 FORMAT_VERSION = 1

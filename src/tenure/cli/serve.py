@@ -29,6 +29,7 @@ import click
 from tenure._configuration.unused import OF_A_MEMBER, report_ignored
 from tenure._configuration.variables import check_variables, variable
 from tenure._core.clock import now_ns
+from tenure._process.fork_gate import get_logger
 from tenure.errors import InvalidArgument, TenureError, Timeout
 
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ __all__ = ["serve"]
 
 Decorated = TypeVar("Decorated", bound="Callable[..., Any]")
 
-logger = logging.getLogger("tenure.serve")
+logger = get_logger("tenure.serve")
 
 EXIT_FAILED = 1
 EXIT_USELESS = 2

@@ -8,12 +8,12 @@ not fence again. This object does not refer to its coordinator, so that an unref
 
 from __future__ import annotations
 
-import logging
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from tenure._api.commands import max_age_s
 from tenure._core.state_lock import BUSY
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure.config import as_seconds
 from tenure.coordinator._backend import awaited
 from tenure.errors import Closed, InvalidArgument, Timeout
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 __all__ = ["MachineReads"]
 
-logger = logging.getLogger("tenure.coordinator")
+logger = get_logger("tenure.coordinator")
 
 T = TypeVar("T")
 

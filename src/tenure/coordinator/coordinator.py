@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import logging
 from datetime import timedelta
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Self, TypeVar
@@ -26,6 +25,7 @@ from tenure._core.read_source import ReadHandle, ReadSource
 from tenure._core.state_lock import LeasedRead
 from tenure._core.state_machine import NativeMachine
 from tenure._docstrings import complete_docstrings
+from tenure._process.fork_gate import get_logger
 from tenure.config import refuse, timeout_seconds
 from tenure.coordinator._backend import MemberBackend, awaited
 from tenure.coordinator._machine_reads import MachineReads
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Coordinator"]
 
-logger = logging.getLogger("tenure.coordinator")
+logger = get_logger("tenure.coordinator")
 
 T = TypeVar("T")
 

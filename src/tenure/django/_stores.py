@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import logging
 import os
 import sys
 import threading
@@ -18,6 +17,7 @@ from tenure._api import stand_in
 from tenure._api.routed import RoutedKeyValue
 from tenure._configuration.empty_members import empty_member, group_member
 from tenure._configuration.values import ADDRESS, AnchoredPath, anchors_variable, holds_data
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
 from tenure._process.stacks import is_called_by, main_stack, stack_of
 from tenure.config import refuse
@@ -46,7 +46,7 @@ __all__ = [
     "store_of",
 ]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 COMMANDS = "django.core.management"
 TEST_MODULES = ("unittest", "doctest", "pytest", "django.test")

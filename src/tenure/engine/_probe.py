@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import logging
 import tempfile
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tenure._process.fork_gate import get_logger
 from tenure._store.machine import KeyValueMachine
 from tenure.config import checked_config
 from tenure.engine._directory.cluster_name import UNNAMED
@@ -21,11 +21,13 @@ from tenure.engine._membership.status import STRANGER
 from tenure.engine.native import NativeEngine
 
 if TYPE_CHECKING:
+    import logging
+
     from tenure.engine._arguments import MemberArguments
 
 __all__ = ["Probe"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 ANSWERS_S = 3.0
 POLL_S = 0.05

@@ -7,7 +7,6 @@ member offers. Ctrl-C during `close` forces an immediate stop; a second signal i
 from __future__ import annotations
 
 import contextlib
-import logging
 import os
 import time
 import weakref
@@ -18,6 +17,7 @@ from tenure._core.state_machine import NativeMachine
 from tenure._docstrings import complete_docstrings
 from tenure._host.python.host_core import CoreError, HostCore
 from tenure._host.python.machine_edge import MachineEdge
+from tenure._process.fork_gate import get_logger
 from tenure.config import Config, checked_config
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.conversion import convert_former
@@ -73,7 +73,7 @@ if TYPE_CHECKING:
 
 __all__ = ["NativeEngine"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 ONE_PROCESS = (
     "A member with your own state machine belongs to one process, so a server cannot have several workers: "

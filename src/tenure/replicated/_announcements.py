@@ -7,11 +7,11 @@ announcement until it is removed, also while it is down.
 from __future__ import annotations
 
 import contextlib
-import logging
 import threading
 import time
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from tenure._process.fork_gate import get_logger
 from tenure._process.waiting import Notifier
 from tenure.config import refuse
 from tenure.engine._membership.status import named
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Announcements", "Shape"]
 
-logger = logging.getLogger("tenure.replicated")
+logger = get_logger("tenure.replicated")
 
 Shape: TypeAlias = tuple[Any, ...]  # the method, the number of positional arguments, and each keyword
 

@@ -13,7 +13,6 @@ A *machine* is a group's state machine. The *roster* is the table of the members
 *further* group is any group after the first. A *submission* is a request in the queue of the host's loop.
 """
 
-import logging
 import os
 import struct
 
@@ -71,10 +70,11 @@ from tenure._storage.wal cimport (
     RecoveredGroup, wal_forget_recovered, wal_open, wal_recovered, wal_recovered_count, wal_torn_offset,
 )
 
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import this_process
 from tenure._host.peers.links import decode_peers
 
-logger = logging.getLogger("tenure.host")
+logger = get_logger("tenure.host")
 
 PROPOSE = SUBMIT_PROPOSE
 DELIVER = SUBMIT_DELIVER

@@ -18,6 +18,7 @@ from tenure._api.activity import activity_of, count
 from tenure._api.databases import Database
 from tenure._process.background import background
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
 from tenure._process.hosts import may_keep_threads
 from tenure.errors import Closed, ForkedProcess, InvalidArgument, SpansGroups, StoreFull, TenureError, Timeout
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Outage", "is_outage", "logger", "outage_of"]
 
-logger = logging.getLogger("tenure.cache")
+logger = get_logger("tenure.cache")
 
 WAITED_S = 0.25  # a failed call that took this long, or half its timeout, has waited
 PROBE_TIMEOUT_S = 2.0

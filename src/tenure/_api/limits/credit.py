@@ -29,6 +29,7 @@ from tenure._api.codec import locks
 from tenure._api.holders import holders_command
 from tenure._process.background import background
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
 
 __all__ = ["CLAIM", "NO_GRANT", "UNIT_BITS", "Credit", "Grant"]
 
-logger = logging.getLogger("tenure.limits")
+logger = get_logger("tenure.limits")
 
 CLAIM = b"\0credit:"  # then the process, the holder and the units
 UNIT_BITS = 14  # a unit is a limit divided by 2 to this power

@@ -26,6 +26,7 @@ from tenure._api.limits import counters
 from tenure._api.limits.credit import Credit
 from tenure._process.background import background
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
 
 if TYPE_CHECKING:
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 
 __all__ = ["NO_ANSWER", "Sender"]
 
-logger = logging.getLogger("tenure.limits")
+logger = get_logger("tenure.limits")
 
 PAUSE_S = 0.05  # between two rounds, unless a caller waits or a share is running out
 LONG_PAUSE_S = 0.5  # between two writes of a counter that is far from its limit

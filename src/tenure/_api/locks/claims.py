@@ -23,6 +23,7 @@ from tenure._api.commands import bounded_ms, duration_ms
 from tenure._api.holders import own_note
 from tenure._api.repetitions import as_repetition
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import this_process
 from tenure._process.waiting import Flag, Notifier
 from tenure.config import refuse
@@ -51,7 +52,7 @@ __all__ = [
     "refuses_notes",
 ]
 
-logger = logging.getLogger("tenure.locks")
+logger = get_logger("tenure.locks")
 
 ROLE = b"\0role:"  # keeps roles separate from the names of locks
 SEMAPHORE = b"\0semaphore:"  # begins the names of a semaphore's locks; see `admission`

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
-import logging
 import math
 import re
 import threading
@@ -19,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from tenure._api import spans
 from tenure._process import ending
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import this_process
 from tenure.errors import Closed, InvalidArgument
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Job", "Outcome", "Run", "caller_of", "failure_text", "logger", "span_of"]
 
-logger = logging.getLogger("tenure.schedules")
+logger = get_logger("tenure.schedules")
 
 MAX_ERROR_LENGTH = 1000
 STEP_S = 0.5  # between two checks whether an event loop was closed

@@ -32,6 +32,7 @@ from tenure._api.views import ReadView
 from tenure._api.watching.watchers import POLLS_PER_AGE, WHOLE, Subscription
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import delaying_forks, get_logger
 from tenure._process.forks import NOWHERE, PerProcess, this_process
 from tenure._process.greenlets import note_hub
 from tenure._process.hosts import may_keep_threads
@@ -55,7 +56,7 @@ if TYPE_CHECKING:
 
 __all__ = ["LiveSettings", "State", "Stored"]
 
-logger = logging.getLogger("tenure.settings")
+logger = get_logger("tenure.settings")
 
 RETRY_S = 0.05
 ATTEMPT_S = 2.0  # the timeout of one read after an outage at the start, and of one wait for changes
@@ -413,6 +414,7 @@ class LiveSettings(SettingsCell):
         elif follower.telling is None or follower.telling.done():
             follower.telling = background().spawn(self._tell())
 
+    @delaying_forks()
     def _next_state(self, stored: Stored, before: State | None) -> State:
         """Build the `State` for `stored`, which runs the model's validators.
 
@@ -452,7 +454,8 @@ class LiveSettings(SettingsCell):
         for callback in list(self._callbacks):
             try:
                 if before != after:
-                    callback(own_copy(before), own_copy(after))
+                    with delaying_forks():
+                        callback(own_copy(before), own_copy(after))
             except BaseException:  # `sys.exit()` in one must not keep the others from running
                 logger.exception("a callback for the settings below %r has failed", self._name)
 

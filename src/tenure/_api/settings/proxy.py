@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 from tenure._api import problems
 from tenure._api.codec import SettingsReads
 from tenure._api.settings.copies import copiers_of, is_slow
+from tenure._process.fork_gate import get_logger
 
 if TYPE_CHECKING:
     from tenure._api.settings.copies import Copiers
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 
 __all__ = ["proxy_of", "source_of"]
 
-logger = logging.getLogger("tenure.settings")
+logger = get_logger("tenure.settings")
 
 SLOW_COPIES = (
     "each read of %s.%s copies its value, which takes 20 microseconds or more: pass copy=False to `store.settings` if "

@@ -6,11 +6,11 @@ Each profile has a key id and a secret. Several profiles allow rotating keys, or
 from __future__ import annotations
 
 import configparser
-import logging
 import os
 import re
 from typing import TYPE_CHECKING
 
+from tenure._process.fork_gate import get_logger
 from tenure.engine._network.credentials import read_private
 from tenure.errors import CredentialsError
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 __all__ = ["KeyFile", "read_access_keys"]
 
-logger = logging.getLogger("tenure.dynamodb")
+logger = get_logger("tenure.dynamodb")
 
 NAMES = ("aws_access_key_id", "aws_secret_access_key")
 AMBIGUOUS = re.compile(r"""^["']|\s[#;]""")  # some SDKs remove quotes and comments from a value, and others do not

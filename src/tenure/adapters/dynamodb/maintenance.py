@@ -7,12 +7,12 @@ they lead. A failure in one table does not delay the others.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable  # noqa: TC003 - of an alias
 from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
+from tenure._process.fork_gate import get_logger
 from tenure.adapters.dynamodb import indexing, keys, retention, values
 from tenure.adapters.dynamodb.deduplication import old_answers
 from tenure.adapters.dynamodb.description import COUNTED, COUNTS
@@ -33,7 +33,7 @@ __all__ = ["Maintenance"]
 MaintenanceTask: TypeAlias = "Callable[[Writer], Any]"
 Walk: TypeAlias = tuple[int, ...]
 
-logger = logging.getLogger("tenure.dynamodb")
+logger = get_logger("tenure.dynamodb")
 
 PAUSE_S = 1.0
 SHORT_PAUSE_S = 0.005  # while there is more to do: clients come first

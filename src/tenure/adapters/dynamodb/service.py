@@ -6,7 +6,6 @@ within 0.2 s, so a response that needs a longer wait says how long.
 
 from __future__ import annotations
 
-import logging
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import msgspec
 
 from tenure import errors
+from tenure._process.fork_gate import get_logger
 from tenure.adapters.dynamodb import backups, batches, items, queries, shapes, streams, tables, transactions
 from tenure.adapters.dynamodb.deduplication import Parts, answered_once, tokened_once
 from tenure.adapters.dynamodb.errors import ApiError
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 __all__ = ["STREAMS", "TARGET", "Reply", "Service", "date", "refusal", "space_of"]
 
-logger = logging.getLogger("tenure.dynamodb")
+logger = get_logger("tenure.dynamodb")
 
 T = TypeVar("T")
 Prepare = Callable[[Any, RequestContext], "Read | Write | dict[str, Any]"]

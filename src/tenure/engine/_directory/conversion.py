@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import logging
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tenure._process.fork_gate import get_logger
 from tenure._storage.directory import identity_of
 from tenure.errors import InvalidArgument, OlderFormat, StorageError
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 __all__ = ["convert_former", "is_fresh"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 BUILT = "upgraded"
 

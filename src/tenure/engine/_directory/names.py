@@ -5,11 +5,11 @@ Earlier versions took both for the names of folders. Data that they have put the
 
 from __future__ import annotations
 
-import logging
 import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tenure._process.fork_gate import get_logger
 from tenure.config import refuse
 from tenure.engine._directory.conversion import is_fresh
 from tenure.engine._network.urls import SCHEME
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 __all__: list[str] = []
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 
 def is_literal(name: str) -> bool:

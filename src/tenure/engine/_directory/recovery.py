@@ -15,13 +15,13 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import logging
 import secrets
 import shutil
 import uuid
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
+from tenure._process.fork_gate import get_logger
 from tenure._raft.membership_status import founding_payload
 from tenure._storage.directory import DirectoryLock, identity_of
 from tenure._storage.records import Snapshot
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Recovered", "Survivor", "pending", "recover", "survey", "survivor"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 BUILT = "recovered"
 COMPLETE, MOVED = swap.COMPLETE, swap.MOVED  # kept for programs written for earlier releases

@@ -7,12 +7,12 @@ first, the log or a peer supplies the change again.
 
 from __future__ import annotations
 
-import logging
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tenure._host.python.host_core import BOOK_MEMBERS, CHANGE, HostCore
+from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
 from tenure.engine._directory import members_file
 from tenure.engine._directory.cluster_name import called
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
 __all__ = ["GroupMembership", "check_share", "membership_of", "open_roster"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 # Kinds of change and transitions of `_raft/types.pxd`.
 ADD_VOTER, REMOVE, ADD_LEARNER = 0, 1, 3

@@ -13,10 +13,10 @@ losses would use up ids and hide a fault, so after MAX_A_DAY replacements an ope
 from __future__ import annotations
 
 import collections
-import logging
 import time
 from typing import TYPE_CHECKING, Any, Protocol
 
+from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
 from tenure.engine._membership.status import Refusal
 from tenure.engine._runtime.greenlets import new_thread
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 __all__ = ["MAX_A_DAY", "Replacer"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 MAX_A_DAY = 4
 DAY_S = 86_400.0

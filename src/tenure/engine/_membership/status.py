@@ -7,12 +7,12 @@ and ends. Meanwhile it appears in the status, in `/health` and in the metrics. B
 from __future__ import annotations
 
 import enum
-import logging
 import struct
 import time
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
+from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
 from tenure.engine._network.addresses import format_address
 from tenure.engine.protocol import Notice
@@ -37,7 +37,7 @@ __all__ = [
     "read_report",
 ]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 ASK_NS = 1_000_000_000
 EXPLAIN_NS = 20_000_000  # the longest that an error waits for its explanation

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-import logging
 import os
 import secrets
 import stat
@@ -27,6 +26,7 @@ from tenure._net.tls import (
     secret_context,
     server_context,
 )
+from tenure._process.fork_gate import get_logger
 from tenure.engine._network.certificates import expiry_of
 from tenure.errors import CredentialsError
 
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Credentials", "new_secret", "read_private", "read_secrets"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 SECRET_BYTES = 32
 LEAST_CHARACTERS = 32  # long enough that a recorded handshake does not allow guessing the secret

@@ -5,14 +5,14 @@ Unlike a secret file, such a file has no comments and no older values: all of it
 
 from __future__ import annotations
 
-import logging
 from pathlib import Path
 
+from tenure._process.fork_gate import get_logger
 from tenure.errors import CredentialsError, InvalidArgument
 
 __all__: list[str] = []
 
-logger = logging.getLogger("tenure.cli")
+logger = get_logger("tenure.cli")
 
 
 def password_in(text: str, path: str | Path) -> str:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import logging
 from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
+from tenure._process.fork_gate import delaying_forks, get_logger
 from tenure._store.machine import KeyValueMachine
 from tenure.config import check_listen_address, refuse
 from tenure.engine._network.addresses import format_address, is_unspecified, parse_dial_address, resolve_listen_address
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 __all__ = ["RedisClients", "RedisProperties"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 MAX_IO_THREADS = 64
 
@@ -77,8 +77,9 @@ class RedisClients:
         self.endpoints = endpoints = redis_endpoints(*self._addresses, facts.host)
         if endpoints is None:
             return None
-        from tenure._redis.connections.edge import RedisFrontEnd
-        from tenure._redis.scripting.lua import scripts_lacking
+        with delaying_forks():
+            from tenure._redis.connections.edge import RedisFrontEnd
+            from tenure._redis.scripting.lua import scripts_lacking
 
         if not isinstance(facts.state_machine, KeyValueMachine):
             raise refuse("redis", "Redis clients need the native key-value store as the state machine")

@@ -7,12 +7,12 @@ back to or stops sending work. It changes the machine only under the lock that k
 
 from __future__ import annotations
 
-import logging
 import sys
 import time
 from typing import TYPE_CHECKING
 
 from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
+from tenure._process.fork_gate import get_logger
 from tenure.engine._runtime.events import slice_end_ns
 from tenure.engine._runtime.outcome import Code
 from tenure.errors import Refused
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 __all__ = ["ApplyPump"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 ENTRY_NORMAL = 0  # of `_raft/types.pxd`
 HASH_EVERY = 4096  # entries; the same on all members, so that they have something to compare

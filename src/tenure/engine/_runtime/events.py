@@ -14,6 +14,7 @@ import time
 from typing import TYPE_CHECKING
 
 from tenure._process import ending
+from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
 from tenure.engine._runtime.leadership_watch import LeadershipWatch
 from tenure.engine._runtime.memory_limit import MemoryMonitor
@@ -46,7 +47,7 @@ __all__ = [
     "slice_end_ns",
 ]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 # Event kinds of `_host/member_state.pxd`, roles of `_raft/types.pxd`.
 EVENT_ROLE, EVENT_LEADER_LOST, EVENT_FAILED, EVENT_STALLED, EVENT_MEMBERS, EVENT_MEMBERSHIP_STATUS = 1, 2, 3, 4, 5, 6

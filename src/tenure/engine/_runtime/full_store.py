@@ -7,9 +7,9 @@ cache is always full.
 
 from __future__ import annotations
 
-import logging
 from typing import TYPE_CHECKING, NamedTuple
 
+from tenure._process.fork_gate import get_logger
 from tenure._store.machine import KeyValueMachine
 from tenure._store.usage import evicted_keys_of, lasting_bytes_of, memory_of
 from tenure.engine.protocol import Notice
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 __all__: list[str] = []
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 FULL = 0.95  # of the limit
 CALM = 0.9  # the log reports a full store again only after its use has dropped below this share

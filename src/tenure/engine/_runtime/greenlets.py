@@ -19,6 +19,7 @@ import weakref
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 from tenure._host.python.completions import CompletionInbox
+from tenure._process.fork_gate import get_logger
 from tenure._process.greenlets import gevent_monkey, start_like_the_host
 from tenure.engine._runtime.outcome import Code
 from tenure.errors import InvalidArgument, Overloaded
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
 
 __all__ = ["PatchedCore", "check_threads", "gevent_aware", "new_thread"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 READABLE = 1
 LOGGERS = ("engine", "coordinator", "admin", "dynamodb", "sharing")  # of code that an engine's threads run

@@ -10,13 +10,13 @@ a pause may last as long as the reader has waited, and commands then get as much
 
 from __future__ import annotations
 
-import logging
 import sys
 from typing import TYPE_CHECKING
 
 from tenure._core.clock import now_ns
 from tenure._core.state_lock import StateLock
 from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
 from tenure._process.greenlets import gevent_monkey, unpatched
 from tenure._process.waiting import Notifier, thread_id
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 __all__ = ["GuardedMachine"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 TURN_S = 0.002
 MIN_PAUSE_S, MAX_PAUSE_S = 0.01, 1.0  # the limit of a pause; a reader that misses it gets another turn

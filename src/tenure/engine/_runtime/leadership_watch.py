@@ -6,9 +6,9 @@ callback keeps those two apart, so a callback gets True and False in turn, and n
 
 from __future__ import annotations
 
-import logging
 from typing import TYPE_CHECKING
 
+from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 __all__ = ["LeadershipWatch"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 
 class Watcher:

@@ -13,7 +13,6 @@ from __future__ import annotations
 import atexit
 import collections
 import contextlib
-import logging
 import sys
 import threading
 import time
@@ -21,6 +20,7 @@ import weakref
 from typing import TYPE_CHECKING
 
 from tenure._process import ending
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
 from tenure._process.greenlets import gevent_monkey
 from tenure._process.mutex import new_mutex
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 __all__ = ["LAST_CALL_S", "Lifecycle"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 LAST_CALL_S = 2.0  # the wait after a forced stop; ample for a working disk
 PUMP_STOP_S = 1.0

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import logging
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._core.state_machine import NativeMachine
+from tenure._process.fork_gate import get_logger
 from tenure._store.machine import KeyValueMachine
 from tenure._store.tree.space import with_shared_addresses
 from tenure.config import refuse
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Machines", "checked_machines", "warn_about_groups"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 MAX_GROUPS = 1024
 

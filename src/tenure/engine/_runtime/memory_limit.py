@@ -8,15 +8,16 @@ comes beforehand. A check reads a few small files, and runs every few seconds.
 from __future__ import annotations
 
 import contextlib
-import logging
 import os
 import resource
 import time
 from pathlib import Path
 
+from tenure._process.fork_gate import get_logger
+
 __all__ = ["MemoryMonitor", "limit_bytes", "resident_bytes"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 EVERY_S = 5.0
 CLOSE = 0.9  # warn once above this share of the limit

@@ -7,10 +7,10 @@ new: a directory of an earlier release has no initial state, and a machine witho
 from __future__ import annotations
 
 import contextlib
-import logging
 import weakref
 from typing import TYPE_CHECKING
 
+from tenure._process.fork_gate import get_logger
 from tenure.config import refuse
 from tenure.engine._directory import initial_state_file
 from tenure.errors import StorageError
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 __all__ = ["start_machine"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 started: weakref.WeakValueDictionary[int, object] = weakref.WeakValueDictionary()  # by id: they need not be hashable
 

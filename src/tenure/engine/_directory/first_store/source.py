@@ -8,13 +8,13 @@ one piece of code tells a torn tail from damage.
 from __future__ import annotations
 
 import contextlib
-import logging
 import struct
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tenure._process.fork_gate import get_logger
 from tenure._storage.directory import identity_of
 from tenure._storage.inspection import LogReader
 from tenure._storage.records import HardState
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Source", "belongs_to_store", "is_first", "owner_of", "read"]
 
-logger = logging.getLogger("tenure.engine")
+logger = get_logger("tenure.engine")
 
 FIRST_VERSION, TODAYS_VERSION = 1, 2
 IDENTITY_BYTES = 64

@@ -1,0 +1,138 @@
+"""A child inherits no lock that one of tenure's threads held, and a fork never waits for good."""
+
+import re
+import textwrap
+from pathlib import Path
+
+import pytest
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
+from tests.integration.services.programs import run_program
+
+import tenure
+
+HEAD = f"""
+import dataclasses, io, logging, signal, sys, threading
+from tenure._process import fork_gate
+
+fork_gate.SECTION_S = {10 * HANG_S}
+inside, forking, lock = threading.Event(), threading.Event(), threading.Lock()
+os.register_at_fork(before=forking.set)  # it runs before tenure's hook
+
+def linger():
+    inside.set()
+    forking.wait()
+    time.sleep(0.2)  # a fork that does not wait happens now
+
+def hold_lock(*_):
+    with lock:
+        linger()
+
+def validate():
+    pass
+
+@dataclasses.dataclass
+class Flags:
+    colour: str = "red"
+    size: int = 1
+
+    def __post_init__(self):
+        validate()
+
+flags = store.settings("flags/", Flags)
+
+def change_flags():
+    values = {{"flags/colour": "blue", "flags/size": "many"}}
+    threading.Thread(target=store.json.set_many, args=[values], daemon=True).start()  # it waits for the new instance
+    assert inside.wait({HANG_S})
+
+def in_child(check):
+    if os.fork() == 0:
+        signal.alarm({int(HANG_S)})
+        os._exit(not check())
+    assert os.wait()[1] == 0
+"""
+
+PROGRAMS = {
+    "the import of a codec": """
+        sys.addaudithook(lambda event, details: event == "exec" and "utf_8_sig" in str(details[0]) and linger())
+        change_flags()
+        in_child(lambda: flags.colour == "blue")
+    """,
+    "a validator": """
+        validate = hold_lock
+        change_flags()
+        in_child(lambda: not lock.locked() and flags.colour == "blue")
+    """,
+    "a validator that logs while the fork waits": """
+        def validate():
+            with lock:
+                linger()
+                logging.getLogger("tenure.settings").warning("checked")
+                linger()
+        change_flags()
+        in_child(lambda: not lock.locked())
+    """,
+    "a callback": """
+        tenure.feed_of(flags).on_change(hold_lock)
+        change_flags()
+        in_child(lambda: not lock.locked())
+    """,
+    "the buffer of stderr": """
+        class Slow(io.FileIO):
+            def write(self, data):
+                linger()
+                return super().write(data)
+        sys.stderr = io.TextIOWrapper(io.BufferedWriter(Slow(2, "w", closefd=False)))
+        change_flags()
+        in_child(lambda: sys.stderr.buffer.write(b"booted"))
+    """,
+    "a callback that forks": """
+        @tenure.feed_of(flags).on_change
+        def fork(before, after):
+            in_child(lambda: True)
+            inside.set()
+        change_flags()
+    """,
+    "a validator that hangs": """
+        fork_gate.SECTION_S = 0.2
+        def validate():
+            inside.set()
+            threading.Event().wait()
+        change_flags()
+        in_child(lambda: True)
+    """,
+    "a section that begins while the fork waits": """
+        order = []
+        def late():
+            while not fork_gate.forks:
+                time.sleep(0.01)
+            ready.set()
+            with fork_gate.delaying_forks():
+                order.append("late")
+        def validate():
+            inside.set()
+            ready.wait()
+            linger()
+        ready, thread = threading.Event(), threading.Thread(target=late)
+        thread.start()
+        change_flags()
+        in_child(lambda: not order)
+        thread.join()
+        assert order == ["late"]
+    """,
+}
+
+
+@pytest.mark.parametrize("case", PROGRAMS)
+def test_a_fork_meets(tmp_path, case):
+    with tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as member:
+        program = HEAD + textwrap.dedent(PROGRAMS[case]) + "print('done')"
+        assert run_program(member.engine.redis_address, program) == "done\n"
+
+
+def test_every_module_takes_its_logger_from_the_gate():
+    root = Path(__file__).parents[3]
+    sources = [*(root / "src").rglob("*.py"), *(root / "cython").rglob("*.pyx")]
+    makers = {maker for one in sources for maker in re.findall(r"^logger = ([\w.]+)", one.read_text(), re.MULTILINE)}
+    assert makers == {"get_logger"}
