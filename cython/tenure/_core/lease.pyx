@@ -1,6 +1,6 @@
 """`Lease`: the lease word for Python. Compiled callers use the functions of `lease.pxd` on the word itself.
 
-Any thread may call any method; each is one atomic load or one compare-and-swap and never blocks. The object is a pointer,
+Any thread may call any method; each uses only atomic operations on the word, and never blocks. The object is a pointer,
 set once, to memory that it shares with engines and fences and that lives as long as the last of them.
 
 The *lease word* is one atomic that holds the lease's expiry and its *generation*, a counter that each invalidation advances

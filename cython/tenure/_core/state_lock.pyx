@@ -165,7 +165,7 @@ cdef class StateLock:
         return self.call(function, index)
 
     def admits(self, int64_t index) -> bool:
-        """Whether `try_call` would succeed now."""
+        """Whether `try_call` would succeed now, for `index` >= 0 and a caller without the read lock."""
         # relaxed, both loads: the result is only a hint, and `try_call` checks again
         return not self.word.load(memory_order_relaxed) & WRITER and self.reached.load(memory_order_relaxed) >= index
 

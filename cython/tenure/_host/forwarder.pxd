@@ -90,8 +90,8 @@ cdef struct Forwarder:
     uint64_t term               # the last term for which anything was sent
     uint64_t ended_term         # the leaders of this and earlier terms accept no more commands
     uint32_t under_way          # the number of commands sent to the leader of `term` that have no outcome yet
-    # After a change of leader or a broken connection: when to stop waiting for answers, and resend the unanswered
-    # commands. INT64_MAX: no such wait is in progress.
+    # After a change of leader, a broken connection or a lost answer: when to stop waiting for answers, and resend the
+    # unanswered commands that are repeatable. INT64_MAX: no such wait is in progress.
     int64_t repeat_ns
     # the sends that the leader of `term` must be asked to cancel, before any further command is sent
     Vec[AbandonedCopy] abandoned

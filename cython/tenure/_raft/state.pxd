@@ -284,7 +284,7 @@ cdef struct Raft:
     int32_t election_elapsed
     int32_t heartbeat_elapsed
     int32_t election_timeout        # randomised, election_ticks <= x < 2 election_ticks
-    uint64_t heard_leader   # the leader heard in this term; unlike `lead`, a pre-vote does not clear it
+    uint64_t heard_leader   # the leader heard in this term; unlike `lead`, it is kept when this member starts a pre-vote
     int64_t leader_silent_ticks     # ticks since the leader's last message
     # When to retry a pre-vote that a voter refused because it had promised a leader not to vote; 0 = not scheduled.
     int64_t campaign_at_ns

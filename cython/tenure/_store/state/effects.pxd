@@ -45,7 +45,7 @@ cdef struct Head:
     bint begun                  # the current atomic write has changed something
     int64_t now_ms              # the group's time of the current atomic write
     Vec[char] packed            # a scratch buffer
-    BlockedRequests blocked     # notified of every key that is changed while evaluating
+    BlockedRequests blocked     # notified of every key that is changed while evaluating; of a flush only if `even_gone`
     # The LRU and LFU data, which is notified of every key written or removed in an evictable database; null: no
     # database is evictable.
     Uses* uses
@@ -93,8 +93,9 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
 # a stream. Until every member knows EFFECT_LOSE_RANGE, each removal is logged singly. After a failure, some of the elements
 # may be gone.
 cdef bint drop_range(Head* h, uint32_t database, Key key, uint64_t first, uint64_t count) noexcept nogil
-# Sets the expiry of an existing field of a hash; NEVER removes its TTL. The TTL is removed with the field, and follows a
-# hash that is moved or copied. A field may be given a TTL only after every member knows EFFECT_FIELD_END.
+# Sets the expiry of an existing field of a hash. With `end_ms == NEVER`, removes the field's TTL. The TTL is removed
+# with the field, and follows a hash that is moved or copied. A field may be given a TTL only after every member knows
+# EFFECT_FIELD_END.
 cdef bint set_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil
 cdef bint move_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil
 cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil

@@ -203,8 +203,8 @@ cdef bint store_expire_fields(Store* store, uint32_t database, Key key, uint64_t
 # Logs the group's current time, if a key of the database has expired since the time that was last logged. The head's
 # `time_ms` then tells which keys are live, without a clock. Returns False without memory.
 cdef bint store_confirm_expiries(Store* store, uint32_t database) noexcept nogil
-# Undoes the last request if that request made the entry too large, and the entry also has earlier requests. Returns whether
-# the request was undone.
+# Undoes the last request if that request made the entry too large, the entry also has earlier requests, and
+# `can_withdraw` is set. Returns whether the request was undone.
 cdef bint store_withdraw(Store* store) noexcept nogil
 # Returns the effects since the last entry, as an entry for the log. Returns null if nothing has changed (`failed` is
 # False), or without memory (`failed` is True). Call it once, and then `store_logged` or `store_refused`.
