@@ -22,7 +22,9 @@ if TYPE_CHECKING:
 
 __all__ = ["delaying_forks", "get_logger"]
 
-SECTION_S = 1.0  # a section that is older than this delays no fork
+# A section that is older than this delays no fork. It is short, because Python drops the exception of a signal handler
+# that runs in a fork hook, and because a section may need a lock that another hook has taken.
+SECTION_S = 0.1
 POLL_S = 0.0005
 
 sleep = unpatched("time", "sleep")
@@ -38,6 +40,7 @@ def delaying_forks() -> Iterator[None]:
     """Run a block as a section: an `os.fork` in another thread comes before or after it."""
     thread = thread_id()
     if sections.get(thread, 0) > now_s():  # a fork may be waiting for the outer section
+        sections[thread] = now_s() + SECTION_S
         yield
         return
     try:

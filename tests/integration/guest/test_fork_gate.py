@@ -54,8 +54,9 @@ def in_child(check):
 """
 
 PROGRAMS = {
-    "the import of a codec": """
-        sys.addaudithook(lambda event, details: event == "exec" and "utf_8_sig" in str(details[0]) and linger())
+    "an import": """
+        sys.addaudithook(lambda event, details: event == "exec" and "cp850" in str(details[0]) and linger())
+        validate = lambda: b"text".decode("cp850")
         change_flags()
         in_child(lambda: flags.colour == "blue")
     """,
@@ -94,6 +95,20 @@ PROGRAMS = {
             inside.set()
         change_flags()
     """,
+    "a callback that waits for a section": """
+        fork_gate.SECTION_S = 0.2
+        written = threading.Event()
+        @tenure.feed_of(flags).on_change
+        def write(before, after):
+            inside.set()
+            forking.wait()
+            store.json["flags/size"] = 2
+            written.set()
+        change_flags()
+        in_child(lambda: True)
+        written.wait()
+        assert flags.size == 2
+    """,
     "a validator that hangs": """
         fork_gate.SECTION_S = 0.2
         def validate():
@@ -129,6 +144,19 @@ def test_a_fork_meets(tmp_path, case):
     with tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as member:
         program = HEAD + textwrap.dedent(PROGRAMS[case]) + "print('done')"
         assert run_program(member.engine.redis_address, program) == "done\n"
+
+
+def test_no_stored_text_makes_the_settings_import_a_codec(tmp_path):
+    encodings = ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"]
+    program = f"""
+        before = set(sys.modules)
+        for value in {["many".encode(one) for one in encodings]}:
+            store["flags/size"] = value
+            assert "size" in tenure.feed_of(flags).errors
+        print([name for name in set(sys.modules) - before if name.startswith("encodings.")])
+    """
+    with tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as member:
+        assert run_program(member.engine.redis_address, HEAD + textwrap.dedent(program)) == "[]\n"
 
 
 def test_every_module_takes_its_logger_from_the_gate():

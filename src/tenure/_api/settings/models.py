@@ -37,6 +37,11 @@ ENCODINGS = {  # UTF-32 comes first, since one of its marks begins like one of U
 }
 NOT_TEXT = "expected text in UTF-8, or in UTF-16 or UTF-32 with a byte order mark"
 
+# `as_text` and `json.loads` would import these codecs in a helper thread. A child that is forked meanwhile inherits the
+# import's lock, and its settings never change again.
+for encoding in ("utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"):
+    codecs.lookup(encoding)
+
 
 class Unfit(ValueError):
     """Raised when stored values do not fit the model.
