@@ -50,14 +50,15 @@ INSPECTION = (
     b" pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE'), strpos(prosrc, '@.log') = 0"
     b" FROM to_regclass('@.log') AS log LEFT JOIN pg_proc ON pg_proc.oid = to_regproc('@.exchange_1')" % REVISION
 )
-# The first read of a resource imports modules, which the background thread must not do: see `_process/fork_gate.py`.
-SCHEMA = resources.files(__package__).joinpath("schema.sql").read_text()
+# Locating a resource imports modules, which the background thread must not do: see `_process/fork_gate.py`.
+SCHEMA = resources.files(__package__).joinpath("schema.sql")
 
 
 def script(name: str, role: str | None = None) -> str:
     """Return the SQL that creates or upgrades a store. With `role`, it also grants that role what an instance needs."""
     plain = schema_of(name)
-    text = SCHEMA.replace("{schema}", f'"{plain}"').replace("{name}", plain).replace("{revision}", str(REVISION))
+    text = SCHEMA.read_text()
+    text = text.replace("{schema}", f'"{plain}"').replace("{name}", plain).replace("{revision}", str(REVISION))
     if role is not None:
         quoted = '"' + role.replace('"', '""') + '"'
         text += f'GRANT USAGE ON SCHEMA "{plain}" TO {quoted};\n'
