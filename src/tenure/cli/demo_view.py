@@ -226,7 +226,7 @@ def members_panel(scene: Scene) -> Panel:
     table.add_column("role", no_wrap=True)
     for name in ("term", "commit", "applied", "keys"):
         table.add_column(name, justify="right", no_wrap=True)
-    table.add_column("lease or grant remaining", no_wrap=True, min_width=26)
+    table.add_column("lease or grant remaining", no_wrap=True)
     for member in scene.members:
         report = member.report
         state = member.state

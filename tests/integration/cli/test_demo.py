@@ -13,6 +13,7 @@ import struct
 import subprocess
 import termios
 import threading
+from types import SimpleNamespace
 
 import pytest
 from tests.harness.processes import Process
@@ -20,7 +21,7 @@ from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.clock import now_ns
 from tenure.cli.demo_cluster import Member, read_ready_line
-from tenure.cli.demo_view import Failover, Scene, Totals, lease_bar, plain_line, render, totals
+from tenure.cli.demo_view import ROLE_STYLES, Failover, Scene, Totals, lease_bar, plain_line, render, totals
 
 from .processes import TENURE, environment, plain, tenure
 
@@ -279,6 +280,19 @@ def test_an_empty_scene_is_drawn_at_any_width(width):
     lines = console.export_text().splitlines()
     assert max(map(len, lines)) <= width
     assert "leader=-" in plain_line(scene)
+
+
+@pytest.mark.parametrize("role", ROLE_STYLES)
+def test_every_role_fits_into_80_columns(role):
+    from rich.console import Console
+
+    report = {"term": 2, "commit_index": 99_999, "applied_index": 99_999, "keys": 2, "lease_duration_ns": 770_000_000}
+    member = SimpleNamespace(id=1, state=role, report=report, lease_left_ns=0, grant_left_ns=770_000_000)
+    console = Console(width=80, record=True, file=io.StringIO())
+    console.print(render(Scene([member], 0.0, None, Totals(), {}, 0, "d", []), 80))
+    text = console.export_text()
+    assert_whole([text.splitlines()], 80, 42)
+    assert all(part in text for part in (role, "770 ms", "lease or grant remaining"))
 
 
 def test_a_member_that_has_only_said_that_it_is_ready_can_be_drawn(tmp_path):
