@@ -158,7 +158,11 @@ def test_a_lock_stays_held_when_the_connection_of_its_late_copy_ends(pair: Pair)
     with Wire(pair.follower.port) as late:
         late.send(encode("TENURE.TAKE", take))
         wait_until(lambda: pair.sent() > before)
+        # A copy that reaches the leader together with its cancellation is not granted, so no release would follow.
+        pair.forwarded.send(encode("SET", "behind", 1))
+        wait_until(lambda: pair.direct.call("GET", "behind"), "the leader has granted the copy")
     wait_until(lambda: pair.follower.counts()["clients"] == clients)
     pair.network.heal()
-    wait_until(lambda: pair.sent() > before + 1)  # the release
+    assert pair.forwarded.reply() == Status(b"OK")
+    wait_until(lambda: pair.sent() > before + 2, "the follower sends the release")
     assert not locks.decode(pair.forwarded.call("TENURE.TAKE", locks.encode(locks.TAKE, b"job", 6, 1000)))
