@@ -32,6 +32,7 @@ from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess, this_process
 from tenure._process.greenlets import start_like_the_host, unpatched
 from tenure._process.hosts import block_uwsgi_signals, may_keep_threads, unblock_signals
+from tenure._process.signals import is_from_signal_handler
 from tenure._process.stacks import stack_of
 from tenure._process.waiting import Notifier, new_lock, thread_id
 
@@ -260,8 +261,11 @@ class Background:
         return any(stack_of(top)[-1].f_code is Background._drive.__code__ for top in sys._current_frames().values())
 
     def _wake(self) -> None:
-        with contextlib.suppress(OSError):  # it is full, so the thread will look
+        try:
             self._rung.send(b"\0")
+        except OSError as error:  # it is full, so the thread will look
+            if is_from_signal_handler(error):
+                raise
         if not self._driving.locked() and self._is_wanted() and not sys.is_finalizing():
             entry = object()
             try:

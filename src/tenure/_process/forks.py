@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
 from tenure._process.mutex import new_mutex
-from tenure._process.signals import under_lock
+from tenure._process.signals import is_from_signal_handler, under_lock
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -83,7 +83,9 @@ def new_mark() -> Mark:
 def file_behind(number: int) -> tuple[int, int] | None:
     try:
         found = os.fstat(number)
-    except OSError:
+    except OSError as error:
+        if is_from_signal_handler(error):
+            raise
         return None
     return found.st_dev, found.st_ino
 
