@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import socket
 import ssl
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from tenure._api.codec import ReplyError
@@ -168,7 +167,11 @@ class Connection:
 
     def close(self) -> None:
         """Close the connection, also for forked children that have copies of the socket."""
-        if self._process.here[0]:  # in a forked child, a shutdown would end the parent's connection
-            with suppress(OSError):
+        try:
+            if self._process.here[0]:  # in a forked child, a shutdown would end the parent's connection
                 socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
-        self._socket.close()
+        except OSError as error:
+            if is_from_signal_handler(error):
+                raise
+        finally:
+            self._socket.close()

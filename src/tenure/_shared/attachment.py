@@ -14,7 +14,7 @@ from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import is_uwsgi_master
 from tenure._process.mutex import new_mutex
-from tenure._process.signals import under_lock
+from tenure._process.signals import is_from_signal_handler, under_lock
 from tenure._shared import deaths
 from tenure._shared.channels import NOT_SENT, AsyncChannel, Channel, CommonChannel
 from tenure._shared.descriptors import hang_up, private, private_pair
@@ -103,7 +103,9 @@ class Attachment:
         try:
             while arrivals.poll(0):
                 self._take_message()
-        except OSError:
+        except OSError as error:
+            if is_from_signal_handler(error):
+                raise
             return True
         return False
 
@@ -144,6 +146,8 @@ class Attachment:
         try:
             channel = under_lock(self._lock, self._choose_channel)
         except OSError as error:
+            if is_from_signal_handler(error):
+                raise
             self._crowded_until = now_s() + CROWDED_S
             return not_sent(error)
         reply = channel.ask(kind, request, deadline, is_closed)
@@ -174,6 +178,8 @@ class Attachment:
             try:
                 channel = under_lock(self._lock, self._open_channel_of, loop)
             except OSError as error:
+                if is_from_signal_handler(error):
+                    raise
                 return not_sent(error)
         return await channel.ask(kind, request, deadline, is_closed)
 

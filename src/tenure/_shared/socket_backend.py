@@ -21,6 +21,7 @@ from tenure._api.sessions import REPEATED_S
 from tenure._host.local_front import CALL, FENCE
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
+from tenure._process.signals import is_from_signal_handler
 from tenure._shared.channels import GRACE_S, NOT_SENT
 from tenure._shared.link import POLL_S, links_of_process
 from tenure._shared.messages import ERROR, check_plain, receive, send, unframed
@@ -197,6 +198,8 @@ class SocketBackend(Backend):
             except Closed as error:
                 reason = str(error).encode() if attempts.link.attachment else b""
             except OSError as error:
+                if is_from_signal_handler(error):
+                    raise
                 if not repeatable:
                     raise OutcomeUnknown(f"the holder of the member did not answer: {ANY_OUTCOME}") from error
                 reason = b""

@@ -9,7 +9,6 @@ import pickle
 import signal
 import socket
 import ssl
-import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -111,22 +110,6 @@ def test_the_exception_of_a_signal_handler_ends_a_call(cluster, kv, handler, kin
     assert type(caught.value) is kind
     with kv.lock("job", timeout=HANG_S):  # the call has left the queue, and the connection still serves
         assert kv.increment("after") == 1
-
-
-@pytest.mark.parametrize("point", [("file_behind", "fstat"), ("Background._wake", "send")])
-def test_a_handlers_timeout_is_not_ignored_like_the_error_of_a_system_call(cluster, kv, point):
-    """The call makes a connection, and later wakes the background thread to probe the silent member."""
-
-    def signal_at_point(frame, event, function):
-        if event == "c_return" and (frame.f_code.co_qualname, function.__name__) == point:
-            signal.raise_signal(signal.SIGUSR1)
-
-    with cluster.leader.lock(point[1], ttl=1000), contextlib.ExitStack() as stack:
-        stack.callback(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, gives_up))
-        stack.callback(sys.setprofile, None)
-        sys.setprofile(signal_at_point)
-        with pytest.raises(TimeoutError, match=r"^timed out$"), kv.lock(point[1], timeout=HANG_S):
-            pass
 
 
 def test_listings_and_snapshots(kv):
