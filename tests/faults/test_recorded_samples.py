@@ -3,8 +3,8 @@
 `recorded_samples/RELEASE.tar.gz` has directories that the release wrote, and CONTENTS.json, which says what is in
 them: strings with their expiry, every type of Redis with stream groups, scripts, functions and users, a table of
 DynamoDB with indexes, several groups on a host, and the log of a state machine in Python. A sample is never replaced.
-Later samples have other contents: see `test_recorded_services.py`, `test_recorded_caches.py` and
-`test_recorded_permits.py`.
+Later samples have other contents: see `test_recorded_services.py`, `test_recorded_caches.py`,
+`test_recorded_permits.py` and `test_recorded_classes.py`.
 """
 
 from __future__ import annotations
