@@ -147,3 +147,4 @@ nav:
           - internals/design/0021-eviction.md
           - internals/design/0022-repetition.md
           - internals/design/0023-groups-in-processes.md
+          - internals/design/0024-links.md

@@ -89,12 +89,15 @@ COMPILE = [
 # Modules that run at the start, on a change of members, after a failure or for an operator, never for each request.
 RARELY_RUN = {
     "_host": "host",
-    "_host/peers": "group_sync roster",
+    "_host/peers": "group_sync",
     "_host/python": "host_core options",
+    "_host/state": "roster",
     "_net": "handshake openssl peer_authentication resolver route",
     "_raft": "changer conf_change",
     "_redis/commands": "introspection stream_info",
-    "_redis/connections": "acl client_commands command_docs edge info operator_commands sentinel",
+    "_redis/connections": "edge",
+    "_redis/connections/local": "acl client_commands command_docs info operator_commands routing_tips",
+    "_redis/connections/routing": "sentinel",
     "_redis/scripting": "lua",
     "_redis/users": "user_changes",
     "_storage": "directory error inspection time_note",
@@ -139,13 +142,13 @@ UNGUARDED = Path("build/unguarded")
 # Modules that the copies for the simulator use in the place of others.
 PROOF_NAMES = dict.fromkeys(("tenure._raft", "tenure._dev.raft"), "tenure._dev.proof.raft")
 STAGE_NAMES = dict.fromkeys(
-    ("tenure._host.member", "tenure._core.clock", "tenure._core.fence"), "tenure._dev.proof.stage"
+    ("tenure._host.group.member", "tenure._core.clock", "tenure._core.fence"), "tenure._dev.proof.stage"
 )
 # The same for the copies that the seeded test of repetition runs.
 FORWARDING = ("evaluator", "forwarder", "peer_requests")
-FORWARDING_NAMES = {f"tenure._host.{name}": f"tenure._dev.forwarding.{name}" for name in FORWARDING} | {
+FORWARDING_NAMES = {f"tenure._host.requests.{name}": f"tenure._dev.forwarding.{name}" for name in FORWARDING} | {
     f"tenure.{name}": "tenure._dev.forwarding.stage"
-    for name in ("_host.member", "_core.clock", "_core.fence", "_net.transport", "_raft.raft", "_raft.group_time")
+    for name in ("_host.group.member", "_core.clock", "_core.fence", "_net.transport", "_raft.raft", "_raft.group_time")
 }
 CIMPORT = re.compile(r"^[ \t]*(?:from (tenure[\w.]+) cimport|cimport (tenure[\w.]+))", re.MULTILINE)
 LIBRARY_CIMPORT = re.compile(r"^from ((?:libc|libcpp|posix)\.\w+) cimport", re.MULTILINE)
@@ -220,11 +223,11 @@ def generate_proof_sources() -> None:
         for stale in target_folder.iterdir() if target_folder.exists() else ():
             if stale.suffix in suffixes and stale.name not in wanted:
                 stale.unlink()
-        for source in (source_root / "tenure" / "_host").glob("evaluator.*"):
+        for source in (source_root / "tenure" / "_host" / "requests").glob("evaluator.*"):
             if source.suffix in suffixes:
                 copy_source(source, target_root / "tenure" / "_dev" / "proof" / source.name, PROOF_NAMES | STAGE_NAMES)
     for name in FORWARDING:
-        for source in (SOURCES / "tenure" / "_host").glob(f"{name}.p[xy][dx]"):
+        for source in (SOURCES / "tenure" / "_host" / "requests").glob(f"{name}.p[xy][dx]"):
             copy_source(source, PROOF_SOURCES / "tenure" / "_dev" / "forwarding" / source.name, FORWARDING_NAMES)
 
 

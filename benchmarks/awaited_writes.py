@@ -1,32 +1,48 @@
-"""The event loop's processor time for an awaited write, against a bare future that is completed in batches.
+"""Awaited writes: their cost to the event loop, and their rate beside the asyncio clients of a Redis that syncs.
 
-Run `python benchmarks/awaited_writes.py`. 64 tasks write to a group of one. The rounds alternate, and a ratio is the
-median of the rounds' ratios. The goal is 2.5.
+Run `python benchmarks/awaited_writes.py`. 64 tasks write to a group of one. The rounds alternate, and each row shows
+the round with the median ratio.
+
+The first rows compare the event loop's processor time with that for a bare future that is completed in batches. The
+goal is 2.5.
+
+The other rows compare rates with `redis.asyncio`, and with valkey-glide if that is installed. They need `redis-server`.
+Both sides get the same keys and values from the same event loop, and sync each write to the same disk before they
+answer. Neither replicates. The member runs in this process, so its writes have no network hop; Redis is on loopback.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import importlib.metadata
+import importlib.util
 import tempfile
 import threading
 import time
 from pathlib import Path
-from statistics import median
 from typing import TYPE_CHECKING
 
 import options
 from machine_read import leading_counter
 
 import tenure
+from tenure._bench.redis import program, stand_alone
+from tenure._bench.timing import median_round
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
+
+    Write = Callable[[bytes, bytes], Awaitable[object]]
 
 GOAL = 2.5
 TASKS = 64
 BATCH_EVERY_S = 0.0003  # about as often as a disk syncs
 BARE = "a bare future"
+OURS = "store.aio.set"
+KEYS = [b"key:%02d" % number for number in range(TASKS)]
+VALUE_BYTES = 64
+TIMEOUT_MS = 30_000  # the default of valkey-glide would end the run at a stall of the disk
 
 
 @contextlib.contextmanager
@@ -79,7 +95,7 @@ async def measure(rounds: int, calls_each: int) -> dict[str, list[float]]:
         leading_counter(Path(folder, "counter")) as coordinator,
     ):
         writes = {
-            "store.aio.set": lambda: store.aio.set("key", b"value"),
+            OURS: lambda: store.aio.set("key", b"value"),
             "Coordinator.aio.dispatch": lambda: coordinator.aio.dispatch(b"command"),
         }
         found: dict[str, list[float]] = {name: [] for name in (BARE, *writes)}
@@ -91,14 +107,72 @@ async def measure(rounds: int, calls_each: int) -> dict[str, list[float]]:
     return found
 
 
+async def rate_of(write: Write, seconds: float) -> float:
+    """Writes a second. Each task has a key of its own, and waits for one write before it begins the next."""
+
+    async def task(key: bytes) -> int:
+        count = 0
+        while not count or time.perf_counter() < began + seconds:
+            count += 1
+            await write(key, b"%*d" % (VALUE_BYTES, count))
+        return count
+
+    began = time.perf_counter()
+    return sum(await asyncio.gather(*map(task, KEYS))) / (time.perf_counter() - began)
+
+
+async def redis_clients(stack: contextlib.AsyncExitStack, port: int) -> dict[str, Write]:
+    """The `set` of each installed client, by its name and version."""
+    import redis.asyncio
+
+    client = await stack.enter_async_context(redis.asyncio.Redis(host="127.0.0.1", port=port))
+    assert await client.config_get("appendonly") == {"appendonly": "yes"}
+    assert await client.config_get("appendfsync") == {"appendfsync": "always"}
+    parser = " with hiredis" if importlib.util.find_spec("hiredis") else ""
+    found: dict[str, Write] = {f"redis.asyncio {redis.__version__}{parser}": client.set}
+    if importlib.util.find_spec("glide"):
+        import glide
+
+        settings = glide.GlideClientConfiguration([glide.NodeAddress("127.0.0.1", port)], request_timeout=TIMEOUT_MS)
+        other = await glide.GlideClient.create(settings)
+        stack.push_async_callback(other.close)
+        found[f"valkey-glide {importlib.metadata.version('valkey-glide')}"] = other.set
+    return found
+
+
+async def compare_rates(rounds: int, seconds: float) -> None:
+    async with contextlib.AsyncExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        store = stack.enter_context(tenure.open(folder / "store"))
+        server = stack.enter_context(stand_alone(folder, syncs=True))
+        writes = {OURS: store.aio.set, **await redis_clients(stack, server.port)}
+        rates: dict[str, list[float]] = {name: [] for name in writes}
+        for write in writes.values():
+            await rate_of(write, seconds)  # opens the connections
+        for number in range(rounds):
+            for name in reversed(writes) if number % 2 else writes:
+                rates[name].append(await rate_of(writes[name], seconds))
+    print(f"\nwrites a second of {TASKS} tasks, beside a {server.name} that syncs every write")
+    own_rates = rates.pop(OURS)
+    for name, their_rates in rates.items():
+        ours, theirs = median_round(zip(own_rates, their_rates, strict=True))
+        print(f"{OURS} {ours:9,.0f}   {name:34} {theirs:9,.0f}   ratio {ours / theirs:.2f}")
+
+
 def main() -> None:
-    found = asyncio.run(measure(1, 5) if options.is_quick(__doc__) else measure(21, 100))
+    is_quick = options.is_quick(__doc__)
+    found = asyncio.run(measure(1, 5) if is_quick else measure(21, 100))
     floor = found.pop(BARE)
-    print(f"{BARE:26} {median(floor):6.1f} us")
     for name, costs in found.items():
-        ratio = median(cost / bare for cost, bare in zip(costs, floor, strict=True))
-        verdict = "met" if ratio <= GOAL else "MISSED"
-        print(f"{name:26} {median(costs):6.1f} us   ratio {ratio:4.2f}   goal {GOAL:g}   {verdict}")
+        cost, bare = median_round(zip(costs, floor, strict=True))
+        verdict = "met" if cost / bare <= GOAL else "MISSED"
+        print(
+            f"{name:26} {cost:6.1f} us   {BARE} {bare:4.1f} us   ratio {cost / bare:4.2f}   goal {GOAL:g}   {verdict}"
+        )
+    if program("server") is None or not importlib.util.find_spec("redis"):
+        print("left out: the rates beside Redis, which need redis-server and redis-py")
+    else:
+        asyncio.run(compare_rates(1, 0.02) if is_quick else compare_rates(15, 0.5))
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 """What the microbenchmarks add to pytest-benchmark: ratios of any size, and a plot of single calls.
 
-With `--benchmark-json FILE.json`, the cases that use the fixture `plotted` are drawn into FILE.png.
+With `--benchmark-json FILE.json`, the cases that use the fixture `plotted` are drawn into FILE.png. The marks of the
+plot are in each case's `extra_info`. The README's first figures are those of `get, leader` and `ReadIndex`.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from pathlib import Path
 import pytest
 import pytest_benchmark.table
 
-from tenure._bench.picture import spoken, write_png
+from tenure._bench.picture import marks, spoken, write_png
 from tenure._bench.results import Shape, times
 from tenure._bench.timing import clock_cost_ns, each_call_ns
 
@@ -45,6 +46,7 @@ def plotted(benchmark, request):
             call = partial(function, *arguments) if arguments else function
             timings = each_call_ns(call, max(10, min(MAX_SINGLE_CALLS, round(count))))
             request.config.stash[SHAPES].append(Shape(label, list(timings)))
+            benchmark.extra_info |= {f"{name}_ns": value for name, value in marks(timings)}
         return result
 
     return measure

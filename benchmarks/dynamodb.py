@@ -148,7 +148,7 @@ def dynalite() -> Iterator[Peer | None]:
         yield None
         return
     (port,) = free_ports(1)
-    with running([str(program), "--port", str(port), "--createTableMs", "0"], port):
+    with running([str(program), "--host", "127.0.0.1", "--port", str(port), "--createTableMs", "0"], port):
         yield Peer("dynalite", port)
 
 

@@ -38,7 +38,7 @@ from observers import MEMBER_DOWN_S, LeaseReader, Panel, Writer, spread
 from tenure._core.clock import now_ns
 from tenure.admin import AdminClient
 from tenure.admin.client import ask_status
-from tenure.cli.demo_cluster import DemoCluster, Member
+from tenure.cli.demo.cluster import DemoCluster, Member
 
 GOALS = {  # milliseconds
     "kill": {"p50": 1150.0, "p99": 2300.0},

@@ -30,7 +30,7 @@ import tenure
 from tenure._api.groups import slot_of, slots_of
 from tenure._bench.processes import Remote, close_all
 from tenure.admin.host_operations import Leaders
-from tenure.cli.demo_cluster import DemoCluster, Member, ask
+from tenure.cli.demo.cluster import DemoCluster, Member, ask
 from tenure.coordinator import KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
 from tenure.engine._network.ports import reserved_ports

@@ -33,7 +33,7 @@ from observers import Bulk, LeaseReader, Panel, Writer, spread
 
 from tenure._core.clock import now_ns
 from tenure.admin.client import ask_status
-from tenure.cli.demo_cluster import DemoCluster, Member
+from tenure.cli.demo.cluster import DemoCluster, Member
 
 # How far the median of the last third may be above that of the second: a share, and what samples differ by anyway.
 ALLOWED = 0.01

@@ -82,7 +82,10 @@ def drift(group: dict[int, redis.Redis], limit: int, sizes: list[int]) -> list[l
 
 
 def main() -> None:
-    is_quick = options.is_quick(__doc__)
+    parser = options.parser(__doc__)
+    parser.add_argument("--no-drift", action="store_true", help="leave out the sizes that drift, which take minutes")
+    given = parser.parse_args()
+    is_quick = given.quick
     limit, steps = (4 << 20, 2) if is_quick else (64 << 20, 12)
     print("    bytes   tenure    Redis  ratio")
     with contextlib.ExitStack() as stack:
@@ -91,6 +94,8 @@ def main() -> None:
         for size in (1000, 135_000) if is_quick else SIZES:
             ours, theirs = (count_fitting(client, limit, size) for client in clients)
             print(f"{size:9} {ours:8} {theirs:8} {ours / theirs:6.2f}", flush=True)
+    if given.no_drift:
+        return
     print("\nhighest resident memory against the first, on the leader and on the followers")
     for first, last in DRIFTS[2:3] if is_quick else DRIFTS:
         sizes = [round(first * (last / first) ** (step / (steps - 1))) for step in range(steps)]

@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 
 from tenure._core.clock import now_ns
 from tenure.admin.latency import at_rank
-from tenure.cli.demo_cluster import DemoCluster, Member
-from tenure.cli.demo_redis import RedisConnection, RedisError
+from tenure.cli.demo.cluster import DemoCluster, Member
+from tenure.cli.demo.redis import RedisConnection, RedisError
 
 ANSWER_S = 5.0
 PAUSE_S = 0.001

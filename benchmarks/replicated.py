@@ -1,30 +1,38 @@
 """What `Replicated.call` costs against `dispatch` of the same machine written by hand, and beside PySyncObj.
 
 Run `python benchmarks/replicated.py`; `pip install pysyncobj` adds that library. Each group has three processes, and
-the callers are threads of its leader. The rounds alternate, and the medians of their ratios are compared. The goal for
+the callers are threads of its leader. The rounds alternate, and the one with the median ratio is shown. The goal for
 `call` is 1.2 times the time of `dispatch`.
 
 tenure syncs every write to a majority of the disks. PySyncObj keeps its log in memory here, and runs with several
 settings: compare its fastest.
+
+`--sizes` measures snapshots instead: one member with 100,000 and 1,000,000 dataclass entries and default settings,
+under steady calls of 64 tasks, with a thread that reads. `--beside FOLDER` repeats that, and the cost of a call, with
+the tenure in that folder, such as `build/previous/*/src` after `make mixed`.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import dataclasses
 import importlib.util
 import json
 import logging
 import multiprocessing
 import pickle
-import statistics
+import resource
+import sys
 import tempfile
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING
 
 import options
 
+from tenure._bench.timing import median_round
 from tenure.coordinator import Coordinator
 from tenure.engine import NativeEngine, State
 from tenure.engine._network.ports import free_ports
@@ -158,14 +166,151 @@ def group(kind) -> Iterator[Measure]:
 
 
 def compare(first: Measure, second: Measure, callers: int, rounds: int, seconds: float) -> tuple[float, float, float]:
-    """Return the median rate of each, and the median ratio of the first to the second."""
-    pairs = [(first(callers, seconds), second(callers, seconds)) for _ in range(rounds)]
-    return *map(statistics.median, zip(*pairs, strict=True)), statistics.median(one / other for one, other in pairs)
+    """Return both rates of the round with the median ratio, and that ratio of the first to the second."""
+    one, other = median_round((first(callers, seconds), second(callers, seconds)) for _ in range(rounds))
+    return one, other, one / other
+
+
+# ---------------------------------------------------------------------------------------------------------- large
+# states
+
+
+@dataclasses.dataclass
+class Account:
+    name: str
+    cents: int = 0
+
+
+class Accounts:
+    def __init__(self) -> None:
+        self.accounts: dict[int, Account] = {}
+
+    @command
+    def open(self, first: int, count: int) -> None:
+        self.accounts |= {number: Account(f"customer {number}") for number in range(first, first + count)}
+
+    @command
+    def deposit(self, number: int) -> None:
+        self.accounts[number].cents += 1
+
+
+class Pauses:
+    """The longest time between two events."""
+
+    def __init__(self) -> None:
+        self.longest_s, self._last_s = 0.0, time.perf_counter()
+
+    def note(self) -> None:
+        now_s = time.perf_counter()
+        self.longest_s, self._last_s = max(self.longest_s, now_s - self._last_s), now_s
+
+
+def time_snapshots(machine, spent_s: list[float]) -> None:
+    """Record the processor time of writing snapshots, and of loading them where this release does that."""
+
+    def timed(function):
+        def run(*arguments):
+            began_s = time.thread_time()
+            try:
+                return function(*arguments)
+            finally:
+                spent_s.append(time.thread_time() - began_s)
+
+        return run
+
+    machine._attributes.dump = timed(machine._attributes.dump)
+    if hasattr(machine._attributes, "load_on_trial"):
+        machine._attributes.load_on_trial = timed(machine._attributes.load_on_trial)
+
+
+def measure_snapshots(entries: int, snapshots: int) -> dict[str, float]:
+    """Measure from the end of one snapshot to the end of a later one. Runs in a process of its own."""
+    with tempfile.TemporaryDirectory() as directory, Replicated(Accounts, directory) as usual:
+        bank, spent_s = usual.with_timeout(600), []
+        for first in range(0, entries, 10_000):
+            bank.call(Accounts.open, first, min(entries, 10_000))
+        bank.engine.take_snapshot(timeout=600)
+        time_snapshots(bank.engine.state_machine, spent_s)
+        pauses, began_s, calls, is_over = (
+            {name: Pauses() for name in ("calls", "reads", "loop")},
+            time.process_time(),
+            0,
+            False,
+        )
+
+        async def call(number: int) -> None:
+            nonlocal calls
+            while not is_over:
+                await bank.aio.call(Accounts.deposit, number)
+                calls += 1
+                pauses["calls"].note()
+
+        def read() -> None:
+            while not is_over:
+                bank.read(lambda state: state.accounts[0].cents)
+                pauses["reads"].note()
+                time.sleep(0.005)
+
+        async def run() -> None:
+            nonlocal is_over
+            tasks = asyncio.gather(asyncio.to_thread(read), *map(call, range(64)))
+            while bank.engine.status().counters["snapshots"] <= snapshots and not tasks.done():
+                await asyncio.sleep(0.005)
+                pauses["loop"].note()
+            is_over = True
+            await tasks
+
+        asyncio.run(run())
+        found = {f"pause of {name}, s": one.longest_s for name, one in pauses.items()}
+        found["snapshots' share of processor time"] = sum(spent_s) / (time.process_time() - began_s)
+        found["snapshots for 10,000 calls, s"] = sum(spent_s) / calls * 10_000
+        return found | {"peak memory, GiB": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / (1 << 20)}
+
+
+@contextlib.contextmanager
+def importing_from(folder: str | None) -> Iterator[None]:
+    """Processes that start meanwhile get their tenure from `folder`."""
+    usual = sys.path[:]
+    sys.path[:0] = [folder] if folder else []
+    try:
+        yield
+    finally:
+        sys.path[:] = usual
+
+
+def report_sizes(sizes: tuple[int, ...], snapshots: int, beside: str | None) -> None:
+    for entries in sizes:
+        results = []
+        for folder in (None, beside) if beside else (None,):
+            with importing_from(folder), ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
+                results.append(pool.submit(measure_snapshots, entries, snapshots).result())
+        for name, value in results[0].items():
+            other = f", beside {results[1][name]:6.2f}, ratio {value / results[1][name]:.2f}" if beside else ""
+            print(f"{entries:9,} entries: {name:35} {value:6.2f}{other}", flush=True)
+
+
+def report_former_calls(beside: str, rounds: int, seconds: float) -> None:
+    with group(replicated) as call, contextlib.ExitStack() as stack:
+        with importing_from(beside):
+            former = stack.enter_context(group(replicated))
+        for callers in CALLERS:
+            theirs, rate, ratio = compare(former, call, callers, rounds, seconds)
+            print(f"{callers:2} callers: call {rate:7,.0f}/s, beside {theirs:7,.0f}/s, ratio of the times {ratio:.2f}")
 
 
 def main() -> None:
-    is_quick = options.is_quick(__doc__)
+    parser = options.parser(__doc__)
+    parser.add_argument("--sizes", action="store_true", help="measure the snapshots of large states")
+    parser.add_argument("--beside", metavar="FOLDER", help="with --sizes: the packages of another release")
+    given = parser.parse_args()
+    is_quick = given.quick
     rounds, seconds = (1, 0.05) if is_quick else (31, 0.2)
+    if given.sizes or is_quick:
+        report_sizes((100,) if is_quick else (100_000, 1_000_000), 1 if is_quick else 2, given.beside)
+    if given.beside:
+        report_former_calls(given.beside, rounds, seconds)
+    if given.sizes:
+        return
     with group(replicated) as call:
         with group(by_hand) as dispatch:
             for callers in CALLERS:

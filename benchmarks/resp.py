@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import json
 import shutil
-import statistics
 import subprocess
 import sys
 import tempfile
@@ -19,6 +18,7 @@ from pathlib import Path
 
 import options
 
+from tenure._bench.timing import median_round
 from tenure.engine._network.ports import reserved_ports
 
 CLUSTER_ID = b"resp-benchmark--"
@@ -114,7 +114,7 @@ def main() -> None:
         common = {"ports": ports, "fsync": given.fsync, "io_threads": given.io_threads}
         members = [Process(directory=f"{directory}/{id}", id=id, **common) for id in ports]
         server = subprocess.Popen(
-            ["redis-server", "--port", str(theirs), "--save", "", "--appendonly", "no"],
+            ["redis-server", "--bind", "127.0.0.1", "--port", str(theirs), "--save", "", "--appendonly", "no"],
             stdout=subprocess.DEVNULL, cwd=directory,
         )  # fmt: skip
         try:
@@ -130,8 +130,8 @@ def main() -> None:
                     ]
                     results[name].append(pair)
             for name, pairs in results.items():
-                ratio = statistics.median(a / b for a, b in pairs)
-                ours, his = (statistics.median(column) for column in zip(*pairs, strict=True))
+                ours, his = median_round(pairs)
+                ratio = ours / his
                 goal = CASES[name][2]
                 goal_text = "" if goal is None else f"  goal {goal}: {'met' if ratio >= goal else 'MISSED'}"
                 print(f"{name:18} {ours:10.0f}/s  redis-server {his:10.0f}/s  ratio {ratio:.2f}{goal_text}")

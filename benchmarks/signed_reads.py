@@ -11,7 +11,6 @@ import contextlib
 import json
 import tempfile
 from pathlib import Path
-from statistics import median
 
 import options
 from botocore.auth import SigV4Auth
@@ -19,6 +18,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.session import get_session
 from dynamodb import CONNECTIONS, TABLE, item, members, run_wrk
+
+from tenure._bench.timing import median_round
 
 KEY = Credentials("BENCHMARK", "a-secret-that-only-this-benchmark-uses")
 REGION = "us-east-1"
@@ -58,8 +59,8 @@ def main() -> None:
             loads.append((stack.enter_context(members(folder / name, *flags)).port, folder / f"{name}.lua"))
             prepare(*loads[-1])
         turns = [[run_wrk(port, script, CONNECTIONS, 1).rate for port, script in loads] for _ in range(count)]
-    checked, unchecked = map(median, zip(*turns, strict=True))
-    ratio = median(one / other for one, other in turns)
+    checked, unchecked = median_round(turns)
+    ratio = checked / unchecked
     print(f"GetItem a second: {checked:,.0f} with the check, {unchecked:,.0f} without; ratio {ratio:.2f}")
 
 

@@ -1,6 +1,6 @@
 """The processor time of a process that opens a store, writes a key and ends, against one that imports asyncio and ssl.
 
-Run `python benchmarks/start.py`. The processes alternate, and the ratio is the median of the pairs' ratios. The goal is
+Run `python benchmarks/start.py`. The processes alternate, and the pair with the median ratio is shown. The goal is
 2. Both find their bytecode cached, as after `pip install`. `python -X importtime` shows where the time goes.
 """
 
@@ -11,9 +11,10 @@ import resource
 import subprocess
 import sys
 import tempfile
-from statistics import median
 
 import options
+
+from tenure._bench.timing import median_round
 
 GOAL = 2.0
 REFERENCE = "import asyncio, ssl"
@@ -40,10 +41,10 @@ def processor_ms(program: str) -> float:
 def main() -> None:
     rounds = 1 if options.is_quick(__doc__) else 21
     processor_ms(PROGRAM)  # writes the bytecode
-    pairs = [(processor_ms(PROGRAM), processor_ms(REFERENCE)) for _ in range(rounds)]
-    ratio = median(own / reference for own, reference in pairs)
-    print(f"{REFERENCE:22} {median(reference for _, reference in pairs):6.1f} ms")
-    print(f"{'open, write, close':22} {median(own for own, _ in pairs):6.1f} ms")
+    own, reference = median_round((processor_ms(PROGRAM), processor_ms(REFERENCE)) for _ in range(rounds))
+    ratio = own / reference
+    print(f"{REFERENCE:22} {reference:6.1f} ms")
+    print(f"{'open, write, close':22} {own:6.1f} ms")
     print(f"{'ratio':22} {ratio:6.2f}      goal {GOAL:g}   {'met' if ratio <= GOAL else 'MISSED'}")
 
 

@@ -65,6 +65,15 @@ class UnsafeConfigWarning(UserWarning):
     """A setting that gives up a guarantee; meant for tests."""
 
 
+class UsualValue(int):
+    """A default that can be told from the same number, given by the user."""
+
+    __slots__ = ()
+
+
+USUAL_SNAPSHOT_EVERY = UsualValue(10_000)
+
+
 def refuse(field: str, why: str) -> InvalidArgument:
     """The error for a bad value of `field`."""
     return InvalidArgument(f"{field}: {why}", field=field)
@@ -157,7 +166,8 @@ class Config:
         segment_bytes: The size of one file of the log. Values: at least twice `max_message_bytes`.
         snapshot_every: A member takes a snapshot after this many log entries, or after 64 MiB of them, and then removes
             the old part of the log. Writes that arrive together can share an entry. 0: no snapshots. The log of a state
-            machine without snapshots is never compacted. Values: at least 0.
+            machine without snapshots is never compacted. If it is not given, a replicated class with a large state
+            takes fewer snapshots. Values: at least 0.
         max_snapshot_hold_bytes: How much of the log a leader keeps in memory for a member that is loading a snapshot;
             each command counts 256 bytes extra. Above this size the member starts again with the latest snapshot.
             Values: at least 1.
@@ -180,6 +190,8 @@ class Config:
             `election_timeout_s`. Values: above 0.
         apply_limit_s: A state machine in Python counts as hung once one call of its `apply` has run for this long. Its
             member is then unhealthy, and gives up leadership if another voter can take over. Values: above 0.
+        skip_failing_up_to: The way out for a group that stops with `StateDiverged` at every start. A command up to this
+            index is dropped if the state machine raises for it, even if it was acknowledged. Values: at least 0.
         call_timeout_s: The default timeout of calls, except for waiting for a lock. Values: above 0.
         shutdown_timeout_s: How long a graceful stop may take. Values: above 0.
         busy_poll_s: How long a member polls for answers of its peers and its disk before it sleeps. 0.00002 makes
@@ -226,7 +238,7 @@ class Config:
     max_frame_bytes: int = 40 << 20
     max_queued_bytes: int = 64 << 20
     segment_bytes: int = 64 << 20
-    snapshot_every: int = 10_000
+    snapshot_every: int = USUAL_SNAPSHOT_EVERY
     max_snapshot_hold_bytes: int = 256 << 20
     max_memory_bytes: int | None = None
     eviction_policy: EvictionPolicy = "noeviction"
@@ -235,6 +247,7 @@ class Config:
     fsync: Literal["always", "never"] = "always"
     stall_limit_s: float | None = None
     apply_limit_s: float = 10.0
+    skip_failing_up_to: int = 0
     call_timeout_s: float = 10.0
     shutdown_timeout_s: float = 2.0
     busy_poll_s: float | None = None
@@ -284,9 +297,10 @@ class Config:
                 most = LIMITS.get(field.name, MAX_WHOLE)
                 if value > most:
                     raise refuse(field.name, f"{value!r} is more than {most}")
-        every: object = self.snapshot_every
-        if not isinstance(every, int) or isinstance(every, bool) or not 0 <= every <= MAX_WHOLE:
-            raise refuse("snapshot_every", f"{every!r} is not a whole number of commands")
+        for name in ("snapshot_every", "skip_failing_up_to"):
+            count = getattr(self, name)
+            if not isinstance(count, int) or isinstance(count, bool) or not 0 <= count <= MAX_WHOLE:
+                raise refuse(name, f"{count!r} is not a whole number of commands")
         if self.reads not in ("lease", "everywhere", "read_index"):
             raise refuse("reads", f'{self.reads!r} is not "lease", "everywhere" or "read_index"')
         if self.fsync not in ("always", "never"):

@@ -173,7 +173,8 @@ class TooLarge(InvalidArgument):
 class CommandFailed(Refused):
     """The state machine raised an exception for this command, so no member applies it.
 
-    Find the exception in the leader's log and correct the state machine. `index` is the command's position in the log.
+    The message names the exception, and the leader's log has its traceback. Correct the state machine, or declare the
+    exception with `@command(raises=...)`. `index` is the command's position in the log.
     """
 
     code = "command_failed"
@@ -382,7 +383,8 @@ class StateDiverged(MemberFailed):
     """The member stopped because its state differs from the leader's at the same index.
 
     Keep a copy of the directory for analysis, and replace the member. The cause is a state machine that is not
-    deterministic, or a fault in memory, disk or program. `index`, `own_hash` and `leader_hash` have the details.
+    deterministic, or a fault in memory, disk or program. `index`, `own_hash` and `leader_hash` have the details. If the
+    whole group has stopped at a command that raises, start the former code, or see the setting `skip_failing_up_to`.
     """
 
     code = "state_diverged"

@@ -610,7 +610,7 @@ class Cluster:
             return f"promise to nobody, {milliseconds(node.restart_wait_ns)} from the first clock reading"
         if node.promise_until_ns <= now_ns:
             return "no promise"
-        return f"promise to {node.promise_holder or 'nobody'}, {milliseconds(node.promise_until_ns - now_ns)}"
+        return f"promise to {node.promised_to or 'nobody'}, {milliseconds(node.promise_until_ns - now_ns)}"
 
     def do_log_state(self, directive: Directive) -> None:
         node = self.first(directive).live

@@ -7,12 +7,14 @@ from tests.soak.bank.campaign import Campaign
 
 pytestmark = pytest.mark.uninstrumented
 
-FAULTS = ["lose_answers", "kill_leader", "reset", "leave_behind"]
+FAULTS = ["lose_answers", "kill_leader", "reset", "leave_behind", "cut_power"]
 
 
 def test_each_transfer_counts_once_through_faults_and_an_upgrade(tmp_path):
     with Campaign(tmp_path, seed=1) as campaign:
-        assert campaign.run(1000, [*FAULTS, "upgrade", "upgrade", "lose_answers", "upgrade"]) == []
+        assert campaign.run(1000, [*FAULTS, "upgrade", "upgrade", "lose_answers", "upgrade", "cut_power"]) == []
+        assert campaign.events["declared"]
+        assert campaign.events["rolled back"]
 
 
 def test_without_deduplication_the_check_fails(tmp_path):

@@ -11,6 +11,7 @@ from tests.soak.campaign.campaign import EveryFault
 from tests.soak.campaign.checks import ExpiringKey, Holding, check_expiries, check_holdings, longest_idle_s
 from tests.soak.guests.campaign import Guests
 from tests.soak.hosts.campaign import FaultsOfHosts
+from tests.soak.links.campaign import FaultyLinks
 from tests.soak.queues.campaign import Queues
 from tests.soak.queues.libraries import WORKERS, lacking
 from tests.soak.resets.campaign import BrokenConnections
@@ -34,6 +35,17 @@ def test_everything_is_explained(tmp_path: Path, seed: int, long: bool, reads: s
 def test_no_job_is_lost_and_no_write_reordered_by_a_reset(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a command overtakes a lost one, or a repetition takes effect twice or for a client that has left."""
     report = BrokenConnections(tmp_path, seed).run(rounds=10 if long else 1)
+    print(report)
+    assert not report.wrong, "\n\n".join(report.wrong)
+
+
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("tls", [pytest.param(False, marks=pytest.mark.release), True], ids=["plain", "tls"])
+def test_nothing_is_lost_on_links_that_stay_down_go_silent_or_are_slow(
+    tmp_path: Path, seed: int, long: bool, tls: bool
+) -> None:
+    """Also fails when a member does not serve again after its connection went silent."""
+    report = FaultyLinks(tmp_path, seed, tls=tls).run(rounds=4 if long else 1)
     print(report)
     assert not report.wrong, "\n\n".join(report.wrong)
 

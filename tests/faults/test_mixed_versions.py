@@ -24,10 +24,12 @@ from tests.faults.previous import previous_commit, previous_packages
 from tests.faults.probe import LeaseProbe
 from tests.harness.member_connection import Connection
 from tests.harness.process_cluster import ProcessCluster
-from tests.harness.timing import FAILOVER
+from tests.harness.timing import FAILOVER, NO_ELECTIONS
 from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.wire import Wire, encode
 from tests.integration.sharing.workers import Worker, keepers
+from tests.soak.links.campaign import FaultyLinks
 from tests.soak.resets.campaign import BrokenConnections
 
 CONFIG = replace(
@@ -179,11 +181,40 @@ def test_a_rolling_change_of_build_under_load(tmp_path: Path, book: Book, seed: 
 @pytest.mark.timeout(900)
 def test_either_build_forwards_to_the_other_across_resets(tmp_path: Path, seed: int, former: Path) -> None:
     """Each member leads in turn. Fails when one build misreads the other's repetitions, cancellations or answers."""
-    if not any("member_reconnected" in file.read_text() for file in former.parent.glob("cython/tenure/_host/*.pxd")):
+    if not any(
+        "member_reconnected" in file.read_text() for file in (former.parent / "cython/tenure/_host").rglob("*.pxd")
+    ):
         pytest.skip("that build does not repeat a command whose answer was lost with the leader's connection")
     report = BrokenConnections(tmp_path, seed, former={1: former}).run(rounds=2)
     print(report)
     assert not report.wrong, "\n\n".join(report.wrong)
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.timeout(900)
+def test_both_builds_share_links_that_stay_down_go_silent_or_are_slow(tmp_path: Path, seed: int, former: Path) -> None:
+    """Fails when the former build misreads a report of progress or of silence."""
+    if not any((former.parent / "cython/tenure/_host").rglob("peer_requests.pyx")):
+        pytest.skip("that build does not keep the rules of repetition")
+    report = FaultyLinks(tmp_path, seed, former={1: former}).run(rounds=1)
+    print(report)
+    assert not report.wrong, "\n\n".join(report.wrong)
+
+
+@pytest.mark.uninstrumented
+def test_a_former_follower_that_does_not_notice_silence_takes_no_job(tmp_path: Path, former: Path) -> None:
+    """The follower keeps greeting, so the leader has only the missing replies to go by."""
+    cluster = ProcessCluster(tmp_path, config=NO_ELECTIONS, network="proxy")
+    cluster.packages[2] = former
+    with cluster, Wire(cluster.redis_ports[1]) as producer, Wire(cluster.redis_ports[2]) as worker:
+        cluster.lead_with(1)
+        worker.send(encode("BRPOP", "jobs", 0))
+        wait_until(lambda: cluster.status(1)["counters"]["waiting"] == 1)
+        cluster.network.silence((1, 2))
+        wait_until(lambda: cluster.status(1)["counters"]["waiting"] == 0, "the leader cancels the blocked command")
+        producer.call("RPUSH", "jobs", "one")
+        cluster.network.drop((1, 2))
+        assert worker.reply() == [b"jobs", b"one"]
 
 
 @pytest.mark.uninstrumented
@@ -207,7 +238,7 @@ def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(
         write("after")
         assert not any(cluster.status(id)["failure"] for id in cluster.members)
 
-        declarations = (former.parent / "cython" / "tenure" / "_store").glob("*.pxd")
+        declarations = (former.parent / "cython" / "tenure" / "_store").rglob("*.pxd")
         if any("EFFECT_MORE" in file.read_text() for file in declarations):
             pytest.skip("the former build knows every kind that this test writes")
         (back,) = set(cluster.members) - {cluster.leader_id(), 1} or {2}

@@ -28,7 +28,7 @@ def forget_a_holder(monkeypatch):
 
 def revoke_with(monkeypatch, kind):
     def request_for(name, token, force):
-        found = (one.request(kind) for one in dict(renewals().claims) if one.token == token)
+        found = (one.request(kind) for one in dict(renewals().acquisitions) if one.token == token)
         return next(found, locks.encode(locks.KEEP, name, 0))
 
     monkeypatch.setattr(revocation, "request_for", request_for)

@@ -1,8 +1,8 @@
 """The build whose leases never expire: compiled once per state of the sources, below build/unguarded.
 
 `setup.py` refuses to package or to install such a build. It exists so that the test of the stopped leader can be seen
-to fail. Only the modules whose generated code reads a lease word are compiled again; everything else is linked from
-the tree.
+to fail. Only the modules whose generated code can check a lease's expiry are compiled again; everything else is copied
+from the tree.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from tests.harness.compiled_sources import same_version
 ROOT = Path(__file__).resolve().parents[2]
 UNGUARDED = ROOT / "build" / "unguarded"
 HEADER = "tenure/_core/lease.hpp"
+CHECK = re.compile(r"\blease_(covers|valid)\b")  # the only functions of that header that the switch changes
 LEAF = re.compile(r'^\s*#\s*include\s+"(tenure/[^"]+)"', re.MULTILINE)
 
 
@@ -35,26 +36,24 @@ def source_hash() -> str:
     return digest.hexdigest()[:16]
 
 
-def headers_that_reach_the_lease() -> set[str]:
-    """The header of the lease word and every header of ours that includes it, at any depth."""
-    includes = {
-        str(path.relative_to(ROOT / "cython")): set(LEAF.findall(path.read_text()))
-        for path in (ROOT / "cython").rglob("*.hpp")
-    }
-    found = {HEADER}
-    while more := {name for name, included in includes.items() if included & found} - found:
+def headers_that_check_expiry() -> set[str]:
+    """The headers of ours that call the check, and those that include them, at any depth."""
+    texts = {str(path.relative_to(ROOT / "cython")): path.read_text() for path in (ROOT / "cython").rglob("*.hpp")}
+    found = {name for name, text in texts.items() if CHECK.search(text)} - {HEADER}
+    while more := {name for name, text in texts.items() if found.intersection(LEAF.findall(text))} - found:
         found |= more
     return found
 
 
-def modules_that_look_at_leases() -> list[str]:
+def modules_that_check_expiry() -> list[str]:
     """Names below `tenure.`, from the C++ that Cython made of them."""
-    headers = headers_that_reach_the_lease()
+    headers = headers_that_check_expiry()
     generated = ROOT / "build" / "cython" / "cpp" / "cython" / "tenure"
     return [
         ".".join(path.relative_to(generated).with_suffix("").parts)
         for path in sorted(generated.rglob("*.cpp"))
-        if not path.is_relative_to(generated / "_dev") and set(LEAF.findall(path.read_text())) & headers
+        if not path.is_relative_to(generated / "_dev")
+        and (CHECK.search(text := path.read_text()) or headers.intersection(LEAF.findall(text)))
     ]
 
 
@@ -76,7 +75,7 @@ def unguarded_packages() -> Path:
             dirs_exist_ok=True,
             ignore=shutil.ignore_patterns("__pycache__", "*.pyi"),
         )
-        modules = modules_that_look_at_leases()
+        modules = modules_that_check_expiry()
         assert "_core.fence" in modules
         suffix = sysconfig.get_config_var("EXT_SUFFIX")
         for name in modules:  # a guarded copy must not stand in for one that failed to build

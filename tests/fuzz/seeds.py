@@ -19,7 +19,7 @@ from tests.fuzz.command_seeds import array
 from tenure._dev import handshake_driver as handshake
 from tenure._dev.endpoint import encode_message
 from tenure._dev.raft.node import MESSAGE_TYPES, Configuration, Entry, Message, Snapshot
-from tenure._host.peers.roster import RosterView
+from tenure._host.state.roster import RosterView
 from tenure._net import frame
 from tenure._storage import records
 from tenure._storage.snapshot_file import SnapshotFolder

@@ -23,8 +23,9 @@ INCLUDE = re.compile(r"""(?:#\s*include|cdef extern from|^include)\s+["'](tenure
 
 
 # Modules of the host that `setup.py` compiles again under another name, outside `cython/`.
-HOST_COPIES = {"tenure._dev.proof.evaluator": "tenure._host.evaluator"} | {
-    f"tenure._dev.forwarding.{name}": f"tenure._host.{name}" for name in ("evaluator", "forwarder", "peer_requests")
+HOST_COPIES = {"tenure._dev.proof.evaluator": "tenure._host.requests.evaluator"} | {
+    f"tenure._dev.forwarding.{name}": f"tenure._host.requests.{name}"
+    for name in ("evaluator", "forwarder", "peer_requests")
 }
 
 

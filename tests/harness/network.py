@@ -26,6 +26,7 @@ class Network:
     def __init__(self, *, buffer_bytes: int | None = None) -> None:
         self.directions: defaultdict[tuple[int, int], Direction] = defaultdict(Direction)
         self._proxies: dict[tuple[int, int], Proxy] = {}
+        self._taken_down: dict[tuple[int, int], tuple[int, ...]] = {}  # the targets of such proxies
         self._buffer_bytes = buffer_bytes
         self._lock = threading.Lock()  # members start at once, and a pair's two proxies must share their directions
 
@@ -70,6 +71,22 @@ class Network:
         """End the connections that the first of each pair has made to the second. What was kept back is lost."""
         for pair in pairs:
             self._proxies[pair].hang_up()
+
+    def take_down(self, *pairs: tuple[int, int]) -> None:
+        """Like `drop`, but new connections are closed at once, until `bring_up`."""
+        for pair in pairs:
+            self._taken_down.setdefault(pair, self._proxies[pair].targets)
+            self._proxies[pair].point()
+
+    def bring_up(self) -> None:
+        while self._taken_down:
+            pair, targets = self._taken_down.popitem()
+            self._proxies[pair].point(*targets)
+
+    def silence(self, *pairs: tuple[int, int]) -> None:
+        """The connections that the first of each pair has made stay open, but carry nothing. New ones work."""
+        for pair in pairs:
+            self._proxies[pair].silence()
 
     def slow(self, id: int, *, delay_s: float, bytes_per_s: int) -> None:
         """Add latency and limit the bandwidth on this member's links, in both directions."""

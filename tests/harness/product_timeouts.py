@@ -15,7 +15,7 @@ ENDLESS_S = 20 * HANG_S  # beyond the time limit of a test: what waits for this 
 OUTAGE = replace(STABLE, promise_s=0.5, call_timeout_s=ENDLESS_S)
 
 LONG_TIMEOUTS = [
-    ("tenure._api.locks.claims", "GRACE_S", HANG_S),
+    ("tenure._api.locks.acquisitions", "GRACE_S", HANG_S),
     ("tenure._api.locks.faces", "LEAVING_S", HANG_S),
     ("tenure._api.locks.renewals:give_back_all", "__defaults__", (HANG_S,)),
     ("tenure._api.settings.own_writes", "WAIT_S", HANG_S),
@@ -41,5 +41,5 @@ def lengthen(monkeypatch):
 @pytest.fixture(autouse=True)
 def long_grace_for_locks(monkeypatch):
     """Applies where it is imported. A lock with `timeout=0` gives the group only one second to answer."""
-    monkeypatch.setattr("tenure._api.locks.claims.GRACE_S", HANG_S)
+    monkeypatch.setattr("tenure._api.locks.acquisitions.GRACE_S", HANG_S)
     monkeypatch.setattr("tenure._api.locks.faces.LEAVING_S", HANG_S)

@@ -1,4 +1,4 @@
-"""The proxy of all tests: it forwards TCP connections, and cuts, delays, throttles, records or changes them.
+"""The proxy of all tests: it forwards TCP connections, and cuts, silences, delays, throttles, records or changes them.
 
 It knows no protocol. A subclass that does overrides `read_requests` or `read_replies`. Each connection has two threads
 in the test's process, and all settings may be changed at any time.
@@ -75,6 +75,7 @@ class Connection:
     def __init__(self, client: socket.socket, server: socket.socket, directions: tuple[Direction, Direction]) -> None:
         self.client, self.server = client, server
         self.ended = threading.Event()
+        self.is_silent = False  # it takes all bytes, and passes on neither them nor its end
         self._directions = directions
 
     def hang_up(self) -> None:
@@ -139,6 +140,11 @@ class Proxy:
         for connection in self.connections.copy():
             if not connection.ended.is_set():
                 connection.hang_up()
+
+    def silence(self) -> None:
+        """Keep the present connections open until `hang_up`, but carry nothing more. Later ones are forwarded."""
+        for connection in self.connections.copy():
+            connection.is_silent = True
 
     def point(self, *targets: int) -> None:
         """End the present connections, and lead later ones to other servers. Without any, they are closed at once."""
@@ -208,7 +214,10 @@ def forward(chunks: Iterator[bytes], direction: Direction, sink: socket.socket, 
                 data = direction.let_through(chunk, connection.ended)
                 if connection.ended.is_set():
                     break
-                sink.sendall(data)
+                if not connection.is_silent:
+                    sink.sendall(data)
+        if connection.is_silent:
+            connection.ended.wait()
     finally:
         connection.hang_up()
 

@@ -1,7 +1,7 @@
 """Deals the tests to the workers of a run (`pytest -n 4`), so that none is left with a long file while the others idle.
 
 Workers take one file at a time, since the fixtures of a file are expensive. Where tests are long and share nothing,
-they take one test at a time.
+they take one test at a time. The model's tests share their searches, so each of its files stays with one worker.
 
 This is a pytest plugin; `conftest.py` registers it.
 """
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from xdist.workermanage import WorkerController
 
-ONE_BY_ONE = ("tests/simulation/", "tests/model/", "tests/integration/hosts/")
+ONE_BY_ONE = ("tests/simulation/", "tests/integration/hosts/")
 SHORT_FILES = "tests/unit/"
 
 

@@ -25,5 +25,6 @@ def test_a_schedule_fails_only_without_its_rule(rule):
 
 
 @pytest.mark.system
-def test_no_schedule_breaks_a_promise():
-    assert first_fault(range(300)) is None
+@pytest.mark.parametrize("seeds", [range(100), pytest.param(range(100, 300), marks=pytest.mark.release)], ids=str)
+def test_no_schedule_breaks_a_promise(seeds):
+    assert first_fault(seeds) is None

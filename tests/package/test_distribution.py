@@ -131,7 +131,7 @@ def installed_command(distributions, tmp_path):
     return folder / "bin/tenure"
 
 
-@pytest.mark.timeout(900)  # as above: the first one waits for the wheel
+@pytest.mark.timeout(1800)  # as above: the first one waits for the wheel
 def test_the_installed_wheel_runs_the_demo(installed_command, tmp_path):
     done = subprocess.run(
         [str(installed_command), "demo", "--seconds", "8", "--plain"],

@@ -29,7 +29,12 @@ COMPILED_ORDER = (
     "_core",
 )
 
-STORE_ORDER = ("reads", "", "views", "state", "tree")  # the same for the folders of `_store`; "" is its top
+# The same for the folders of a package; "" is its top.
+FOLDER_ORDERS = {
+    "_store": ("reads", "", "views", "state", "tree"),
+    "_host": ("python", "attached", "", "peers", "requests", "group", "snapshots", "machines", "state", "workers"),
+    "_redis/connections": ("", "local", "requests", "routing", "pushes", "diagnostics", "state"),
+}
 
 SOURCE_FILES = sorted(path for path in SOURCES.rglob("*") if path.suffix in {".pyx", ".pxd", ".pxi"})
 
@@ -55,20 +60,23 @@ def test_a_compiled_source_uses_only_what_stands_below_it():
     assert {path: names for path, names in found.items() if names} == {}
 
 
-def store_layer(name: str) -> int:
-    folder = name.split(".")[2]
-    return STORE_ORDER.index(folder if folder in STORE_ORDER else "")
+@pytest.mark.parametrize(("package", "order"), FOLDER_ORDERS.items(), ids=FOLDER_ORDERS)
+def test_no_import_points_up_among_the_folders_of_a_package(package, order):
+    top, prefix = SOURCES / "tenure" / package, f"tenure.{package.replace('/', '.')}."
 
+    def layer(name: str) -> int:
+        folder = name.removeprefix(prefix).split(".")[0]
+        return order.index(folder if folder in order else "")
 
-def test_no_import_points_up_among_the_folders_of_the_store():
     arrows = {
         (module_name(path), used)
-        for path in (SOURCES / "tenure" / "_store").rglob("*.[ph]*")
+        for path in top.rglob("*.[ph]*")
         for used in (*imported_names(path), *map(module_name, named_in(path)))
-        if package_of(used) == "_store"
+        if used.startswith(prefix)
     }
+    assert {path.name for path in top.iterdir() if path.is_dir()} == set(order) - {""}
     assert len(arrows) > 100
-    assert [(user, used) for user, used in arrows if store_layer(used) < store_layer(user)] == []
+    assert [(user, used) for user, used in arrows if layer(used) < layer(user)] == []
 
 
 def cimported_without_declarations(path) -> list[str]:

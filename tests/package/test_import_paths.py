@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import pickle
 import pkgutil
@@ -94,12 +95,40 @@ def test_an_old_path_leads_to_the_same_objects():
     from tenure.coordinator.store import Store, open  # noqa: A004
 
     assert (Store, open) == (tenure.Store, tenure.open)
-    with mock.patch("tenure.coordinator.keyvalue.BREATH", 7):
-        assert pydoc.locate("tenure._api.keyvalue.BREATH") == 7
+    assert pkgutil.resolve_name("tenure.coordinator.snapshots") is pkgutil.resolve_name("tenure._api.snapshots")
     assert tenure.coordinator.locks.Lock is tenure.Lock
     assert tenure.coordinator.watching.Place == pydoc.locate("tenure._api.changes.Cursor")
     with pytest.raises(ModuleNotFoundError):
         pkgutil.resolve_name("tenure.coordinator.never:name")
+
+
+@pytest.mark.parametrize(
+    ("name", "call"),
+    [
+        ("key_reads", lambda store: store.items()),
+        ("outcome", lambda store: store.persist("missing")),
+        ("outcome", lambda store: asyncio.run(store.aio.persist("missing"))),
+        ("Watch", lambda store: store.watch()),
+        ("Lock", lambda store: store.lock("name")),
+        ("AsyncSemaphore", lambda store: store.aio.semaphore("name", 2)),
+        ("JsonValues", lambda store: store.json),
+    ],
+)
+def test_a_patch_through_the_old_path_of_a_split_module_reaches_the_running_code(name, call):
+    with tenure.open("memory://") as store:
+        with mock.patch(f"tenure.coordinator.keyvalue.{name}") as patched:
+            call(store)
+        assert patched.mock_calls
+        patched.reset_mock()
+        call(store)
+        assert not patched.mock_calls
+
+
+def test_a_patch_of_a_builtin_through_the_old_path_of_a_split_module_ends():
+    with tenure.open("memory://") as store:
+        with mock.patch("tenure.coordinator.keyvalue.sum", return_value=7):
+            assert store.delete("missing") == len(store) == 7
+        assert store.delete("missing") == 0
 
 
 @pytest.mark.parametrize(

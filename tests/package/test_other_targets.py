@@ -2,11 +2,14 @@
 
 The C++ that Cython generates is the same for all of them. So a compiler can check the in-place build's files against
 other headers, or for another processor, without generating code. `python -m tests.wheels` builds the real wheels.
+
+CI checks the exposed modules, which cover our C++ and our calls of Python's C API. The release check has the others.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import runpy
 import shutil
 import subprocess
@@ -16,15 +19,19 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from tests.harness.compiled_sources import ROOT, SOURCES, compiled_modules
+from tests.harness.compiled_sources import ROOT, SOURCES, compiled_modules, dependencies
 from tests.harness.generated_cpp import GENERATED
 
-pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(1800)]
 
 CROSS_COMPILER, EMULATOR = "aarch64-linux-gnu-g++", "qemu-aarch64"
 # The headers of 3.11 offer less than those of 3.12, so what passes with them passes with the wheel's.
 STABLE_ABI = "-DPy_LIMITED_API=0x{:02X}{:02X}0000".format(*min(sys.version_info[:2], (3, 12)))
 needs_the_gil = pytest.mark.skipif(bool(sysconfig.get_config_var("Py_GIL_DISABLED")), reason="it has no stable ABI")
+in_two_parts = pytest.mark.parametrize(
+    "is_exposed", [True, pytest.param(False, marks=pytest.mark.release)], ids=["exposed", "others"]
+)
+PYTHON_API = re.compile(r"cpython|Python\.h|\b_?Py[A-Z_]")
 
 
 def require(*programs):
@@ -51,22 +58,35 @@ def complaints(compiler, flags, sources, folder):
         return "".join(pool.map(check, sources))
 
 
-def every_module():
-    """The generated file of each module, and none that an earlier build has left."""
+def uses_python_api(source):
+    return any(PYTHON_API.search(path.read_text()) for path in dependencies(source))
+
+
+def sources_that_cover_our_cpp():
+    """One module for each of our headers, and for each file that declares a system call or has verbatim C++."""
+    users = {path: source for source in compiled_modules().values() for path in dependencies(source)}
+    return {source for path, source in users.items() if path.suffix == ".hpp" or "cdef extern" in path.read_text()}
+
+
+def generated_files(is_chosen):
+    """The generated file of each module whose source is chosen, and none that an earlier build has left."""
+    names = [name for name, source in compiled_modules().items() if is_chosen(source)]
     roots = (GENERATED / "cython", GENERATED / "build" / "cython" / "proof")
     found = [
         path
-        for name in compiled_modules()
+        for name in names
         for root in roots
         if (path := root.joinpath(*name.split(".")).with_suffix(".cpp")).exists()
     ]
-    assert len(found) == len(compiled_modules()), "build in place first"
+    assert len(found) == len(names) > 0, "build in place first"
     return found
 
 
 @needs_the_gil
-def test_every_module_compiles_for_the_stable_abi(tmp_path):
-    assert complaints("g++", [STABLE_ABI], every_module(), tmp_path) == ""
+@in_two_parts
+def test_every_module_compiles_for_the_stable_abi(tmp_path, is_exposed):
+    sources = generated_files(lambda source: uses_python_api(source) == is_exposed)
+    assert complaints("g++", [STABLE_ABI], sources, tmp_path) == ""
 
 
 @needs_the_gil
@@ -76,7 +96,8 @@ def test_a_macro_outside_the_stable_abi_is_found(tmp_path):
     assert "PyBytes_GET_SIZE" in complaints("g++", [STABLE_ABI], [source], tmp_path)
 
 
-def test_every_module_compiles_for_aarch64(tmp_path):
+@in_two_parts
+def test_every_module_compiles_for_aarch64(tmp_path, is_exposed):
     """With this machine's pyconfig.h: both processors have 64 bits and the same byte order."""
     require(CROSS_COMPILER)
     flags = ["-fsigned-char"]
@@ -85,7 +106,9 @@ def test_every_module_compiles_for_aarch64(tmp_path):
         (tmp_path / "aarch64-linux-gnu").mkdir()
         (tmp_path / "aarch64-linux-gnu" / version).symlink_to(debians)
         flags.append(f"-I{tmp_path}")
-    assert complaints(CROSS_COMPILER, flags, every_module(), tmp_path) == ""
+    exposed = sources_that_cover_our_cpp()
+    sources = generated_files(lambda source: (source in exposed) == is_exposed)
+    assert complaints(CROSS_COMPILER, flags, sources, tmp_path) == ""
 
 
 def test_aarch64_uses_the_crc_instruction_where_the_processor_has_it(tmp_path):

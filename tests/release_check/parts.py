@@ -57,7 +57,12 @@ def mixed() -> list[Step]:
     converted = (*PYTEST, "tests/faults/test_first_version.py")
     beside = (*PYTEST, "tests/faults/test_mixed_versions.py")
     also = dict.fromkeys(later[later.index("01a181e4") :], ("tests/faults/test_mixed_postgresql.py",))
-    also["39ca597c"] += ("tests/faults/test_mixed_semaphores.py", "tests/faults/test_mixed_cached.py")
+    for release, subjects in {
+        "01a181e4": ("eviction",),
+        "39ca597c": ("semaphores", "cached", "groups"),
+        "3dd9f532": ("bank", "served_groups"),
+    }.items():
+        also[release] += tuple(f"tests/faults/test_mixed_{subject}.py" for subject in subjects)
     return [
         Step(f"upgrade from {first}", converted, variables={"TENURE_FAULTS_ROUNDS": "2"}),
         *(

@@ -34,14 +34,15 @@ COVERAGE: dict[str, tuple[int, dict[str, int]]] = {
     "swarm5": (15, {"crashes": 50, "partitions": 70, "elections": 80, "late_extensions": 300}),
     "swarm-plain-raft": (15, {"elections": 80, "crashes": 50, "lease_reads": 25_000}),
     "swarm-no-lease": (10, {"read_index_leader": 8_000, "elections": 40}),
+    "slow-links": (15, {"progress": 8_000, "elections": 40, "grant_reads": 1_000}),
     "two": (10, {"elections": 20, "crashes": 25}),
     "single": (6, {"restarts": 3, "lease_reads": 1_000}),
     "seven": (8, {"elections": 40, "crashes": 20}),
 }
 
 
-# What leases cannot survive, and what is safe only at the right moment.
-NEVER_DRAWN = {"clock_freeze", "wipe", "copy", "put_back"}
+# What leases cannot survive, what is safe only at the right moment, and what would change the worlds of known seeds.
+NEVER_DRAWN = {"clock_freeze", "wipe", "copy", "put_back", "slow_link"}
 
 
 def lacking(total: Counter[str], least: dict[str, int]) -> dict[str, tuple[int, int]]:

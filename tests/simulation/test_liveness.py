@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 
 import pytest
 
@@ -57,7 +58,7 @@ def test_a_planted_deadlock_is_made_small() -> None:
     """Of three members and three spares; nothing may name a member that is gone."""
     report = Simulation(DEADLOCKED, random_profile(DEADLOCKED), {"lost-wakeup"}, record=True).run(operations=5_000)
     whole = report.schedule
-    small = shrink(whole, max_runs=400)
+    small = shrink(whole, max_runs=400, max_seconds=math.inf)
     assert signature(Simulation.replay(small).run()) == NO_PROGRESS
     assert not signature(Simulation.replay(dataclasses.replace(small, guards_off=())).run())
     assert small.size < whole.size / 3

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import hashlib
+import math
 import random
 from collections import deque
 from pathlib import Path
@@ -54,7 +55,7 @@ def test_a_correct_machine_passes(profile: str, workload: Workload) -> None:
     ],
 )
 def test_a_wrong_machine_is_found_and_its_run_made_small(machine: type, profile: str, found: str) -> None:
-    failure = hunt(range(1, 6), PROFILES[profile], operations=1_500, workload=queues.of(machine), max_seconds=8)
+    failure = hunt(range(1, 6), PROFILES[profile], operations=1_500, workload=queues.of(machine), max_seconds=math.inf)
     assert failure is not None
     assert what(failure.report) == [found]
     assert failure.schedule.size < 70

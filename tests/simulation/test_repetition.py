@@ -12,7 +12,7 @@ import pytest
 from tests.simulation.forwarding.clients import OK, UNKNOWN, Call, Clients, check_order
 
 STORMS = 10
-FAULTS = ("resets", "full queues", "elections", "restarts", "lost leases", "attempted transfers")
+FAULTS = ("resets", "full queues", "cancellations", "elections", "restarts", "lost leases", "attempted transfers")
 
 
 def run(seeds: range) -> None:

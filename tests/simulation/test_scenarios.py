@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 from pathlib import Path
 
 import pytest
@@ -24,6 +25,11 @@ SMALL = 30  # decisions
 STEPS = 2_000
 
 
+def shrunk(schedule: Schedule, max_runs: int = STEPS) -> Schedule:
+    """Without a time limit, so that a slow machine gets the same result."""
+    return shrink(schedule, max_runs=max_runs, max_seconds=math.inf)
+
+
 def failing(name: str) -> Schedule:
     scenario = SCENARIOS[name]
     for seed in range(1, scenario.seeds + 1):
@@ -36,13 +42,16 @@ def failing(name: str) -> Schedule:
 
 # What is printed is played by a core alone: a store's decisions are not in it.
 OF_THE_CORE = sorted(name for name in GUARDS.keys() - HAZARDS.keys() if name.startswith("H"))
+SLOW = STUBBORN - {"H37"} | {"H01"}  # test_guards.py shows in CI that each of them is needed
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("name", OF_THE_CORE)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[pytest.mark.release] * (name in SLOW)) for name in OF_THE_CORE]
+)
 def test_a_failing_seed_is_printed_as_a_scenario_that_fails_without_the_guard(name: str, tmp_path: Path) -> None:
     whole = failing(name)
-    small = shrink(whole, max_runs=100 if name in STUBBORN else STEPS)
+    small = shrunk(whole, 100 if name in STUBBORN else STEPS)
     assert small.size <= (whole.size if name in STUBBORN else SMALL)
     found = outcome(Simulation.replay(small).run())
     path = tmp_path / f"{name}.txt"
@@ -155,13 +164,13 @@ def test_the_command_takes_a_workload(tmp_path: Path, capsys) -> None:
 
 def test_with_its_guard_a_shrunk_run_passes() -> None:
     """A smaller world may be one that no guard can save, as one whose clocks there was no time to compare."""
-    small = shrink(failing("H10"), max_runs=STEPS)
+    small = shrunk(failing("H10"))
     assert signature(Simulation.replay(small).run())
     assert not signature(Simulation.replay(dataclasses.replace(small, guards_off=())).run())
 
 
 def test_a_failure_tells_where_it_comes_from() -> None:
     whole = failing("H20")
-    small = shrink(whole, max_runs=STEPS)
+    small = shrunk(whole)
     failure = Failure(1, Simulation.replay(small).run(), small, whole.size)
     assert failure.scenario().startswith(f"# seed 1, shrunk from {whole.size} decisions to {small.size}; found: ")

@@ -34,7 +34,7 @@ from typing import Any
 import redis
 from rich.progress import Progress
 
-from tenure.cli.demo_cluster import DemoCluster, Member, Watch
+from tenure.cli.demo.cluster import DemoCluster, Member, Watch
 
 SAMPLE_S = 10.0
 KEYS = 20_000

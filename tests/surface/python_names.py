@@ -40,7 +40,8 @@ def documented_modules(root: Path) -> set[str]:
     """Every dotted name in these files, whether it is a module or not."""
     found: set[str] = set()
     for page in [root / "README.md", root / "pyproject.toml", *sorted((root / "docs").rglob("*.md"))]:
-        for match in MODULE.finditer(page.read_text()):
+        text = page.read_text().partition("[tool.importlinter]")[0]  # the contracts name private modules, too
+        for match in MODULE.finditer(text):
             found |= {f"{match[1]}.{match[2]}", match[1]} if match[1] else {match[0]}
     return found
 

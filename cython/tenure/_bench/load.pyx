@@ -35,10 +35,10 @@ from tenure._core.wakeup cimport (
 )
 from tenure._host.host_state cimport Host
 from tenure._host.python.host_core cimport HostCore
-from tenure._host.submissions cimport SUBMIT_PROPOSE, SUBMIT_READ, Submission, host_submit, submission_free
-from tenure._host.waiter cimport (
+from tenure._host.state.waiter cimport (
     Inbox, Waiter, inbox_new, inbox_release, inbox_retain, waiter_new, waiter_release, waiter_wait,
 )
+from tenure._host.submissions cimport SUBMIT_PROPOSE, SUBMIT_READ, Submission, host_submit, submission_free
 from tenure._redis.request cimport request_new
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.tree.node cimport Key

@@ -1,8 +1,8 @@
 """The bounded multi-producer, single-consumer queue: a ring of cells, each with a sequence number, its `turn`.
 
-A producer claims a position by moving `tail` with one compare-and-swap, writes the item into the position's cell, and hands
+A producer reserves a position by moving `tail` with one compare-and-swap, writes the item into the position's cell, and hands
 the cell over by advancing its turn. The consumer takes cells in order while their turn says filled, and returns each to
-the producers of the next lap. A producer that stops between claim and hand-over delays those behind it, but corrupts
+the producers of the next lap. A producer that stops between reservation and hand-over delays those behind it, but corrupts
 nothing; the queue never allocates, and never waits. A push to a full queue fails at once: backpressure is the caller's
 decision.
 
@@ -24,7 +24,7 @@ cdef PushResult queue_push(Queue* queue, void* item) noexcept nogil:
         # acquire: pairs with the store in `queue_pop_batch`, so the consumer has read the old item before it is overwritten
         turn = cell.turn.load(memory_order_acquire)
         if turn == position:
-            # relaxed: claiming a position publishes nothing
+            # relaxed: reserving a position publishes nothing
             if queue.tail.compare_exchange_weak(position, position + 1, memory_order_relaxed):
                 cell.item = item
                 # release: pairs with the load in `queue_pop_batch`, so the consumer sees the item and what it points to
@@ -60,7 +60,7 @@ cdef size_t queue_pop_batch(Queue* queue, void** items, size_t limit) noexcept n
 
 
 cdef void queue_close(Queue* queue) noexcept nogil:
-    # relaxed: a push claims its position by a compare-and-swap on `tail` too, so each push either comes before the
+    # relaxed: a push reserves its position by a compare-and-swap on `tail` too, so each push either comes before the
     # close or sees the bit and is refused
     queue.tail.fetch_or(QUEUE_CLOSED_BIT, memory_order_relaxed)
 

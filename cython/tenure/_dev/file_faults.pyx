@@ -154,11 +154,15 @@ cdef int meet(Kind kind, uint64_t* call) noexcept nogil:
 
 
 cdef void stall(uint64_t call) noexcept nogil:
-    """Not under the mutex."""
-    if stall_at == 0 or (call != stall_at and not (stall_onwards and call > stall_at)):
-        return
-    if stall_ns >= 0:
-        sleep_ns(stall_ns)
+    """The caller does not hold the mutex."""
+    cdef int64_t lasts_ns = 0
+    faults_lock()
+    if stall_at != 0 and (call == stall_at or (stall_onwards and call > stall_at)):
+        lasts_ns = stall_ns
+    faults_unlock()
+    if lasts_ns > 0:
+        sleep_ns(lasts_ns)
+    if lasts_ns >= 0:
         return
     # acquire: pairs with `let_syncs_go`
     while told.load(memory_order_acquire) == 0:

@@ -28,7 +28,7 @@ cdef class Signatures:
     cdef double max_skew_s
     cdef dict signers           # by the text before the signature in the Authorization header
     cdef dict instants          # by what X-Amz-Date says
-    cdef Signer signer_of(self, bytes claim)
+    cdef Signer signer_of(self, bytes authorization)
     cdef double instant_of(self, bytes moment) except? -1
     # Checks a POST to "/" without a query. False: invalid, or only the general path can tell.
     cdef bint accept(self, const Header* headers, int count, Text body) except -1

@@ -112,15 +112,15 @@ cdef class Signatures:
         cdef const Text* said = only(headers, count, b"authorization")
         cdef const Text* stamp = only(headers, count, b"x-amz-date")
         cdef Signer signer
-        cdef bytes claim, moment
+        cdef bytes authorization, moment
         cdef double signed_s, now_s
         cdef Sha256 hash
         cdef char letters[SHA256_LETTERS]
         if said == NULL or stamp == NULL or said.size <= SIGNATURE:
             return False
-        claim = said.at[:said.size - SIGNATURE]
+        authorization = said.at[:said.size - SIGNATURE]
         moment = stamp.at[:stamp.size]
-        signer = self.signer_of(claim)
+        signer = self.signer_of(authorization)
         if signer is None or not moment.startswith(signer.day):
             return False
         signed_s = self.instant_of(moment)
@@ -147,17 +147,17 @@ cdef class Signatures:
         hmac_end(&signer.derived, &hash, letters)
         if not compare_digest(letters[:SHA256_LETTERS], said.at[said.size - SIGNATURE:said.size]):
             return False
-        keep(self.signers, claim, signer)
+        keep(self.signers, authorization, signer)
         keep(self.instants, moment, signed_s)
         return True
 
-    cdef Signer signer_of(self, bytes claim):
-        cdef Signer signer = self.signers.get(claim)
+    cdef Signer signer_of(self, bytes authorization):
+        cdef Signer signer = self.signers.get(authorization)
         if signer is not None:
             if self.verifier.secrets.get(signer.key) is signer.secret:
                 return signer
-            del self.signers[claim]
-        return self.signer(claim)
+            del self.signers[authorization]
+        return self.signer(authorization)
 
     cdef double instant_of(self, bytes moment) except? -1:
         instant = self.instants.get(moment)

@@ -5,7 +5,7 @@ The *Python thread* applies the entries of a state machine that is written in Py
 
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._host.member_state cimport Applied, Member
+from tenure._host.state.member_state cimport Applied, Member
 
 # Records that the Python thread has applied all entries up to `index`, and answers their callers. `results` has one result
 # for each entry, in log order. Takes ownership of the results' values.

@@ -19,19 +19,22 @@ from tenure._core.applied_index cimport applied_publish
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns, clock_now_ns
 from tenure._core.evaluation cimport MAX_TOGETHER, Committed
-from tenure._host.divergence cimport divergence_note
-from tenure._host.gauges cimport gauge_add
-from tenure._host.log_writer cimport writer_has_capacity
-from tenure._host.member cimport answer_reads, member_fail, member_watch_lease, publish_freshness, publish_gauges, take_ready
-from tenure._host.member_state cimport (
+from tenure._host.group.divergence cimport divergence_note
+from tenure._host.group.member cimport (
+    answer_reads, member_fail, member_watch_lease, publish_freshness, publish_gauges, take_ready,
+)
+from tenure._host.machines.code_notes cimport code_note_propose
+from tenure._host.machines.python_machine cimport python_caught_up, python_hand
+from tenure._host.machines.skip_entries cimport DECISION_SKIP, skip_decision
+from tenure._host.machines.skipped_commands cimport skipping_step
+from tenure._host.state.gauges cimport gauge_add, gauge_set
+from tenure._host.state.member_state cimport (
     OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, PendingProposal,
 )
-from tenure._host.peers.roster cimport roster_learn
-from tenure._host.python_machine cimport python_caught_up, python_hand
-from tenure._host.skip_entries cimport DECISION_SKIP, skip_decision
-from tenure._host.skipped_commands cimport skipping_step
-from tenure._host.timings cimport histogram_add
-from tenure._host.waiter cimport caller_answer
+from tenure._host.state.roster cimport roster_learn
+from tenure._host.state.timings cimport histogram_add
+from tenure._host.state.waiter cimport caller_answer
+from tenure._host.workers.log_writer cimport writer_has_capacity
 from tenure._raft.raft cimport raft_applied, raft_apply_conf_change, raft_has_ready, raft_last_index
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport ENTRY_NORMAL, ERR_MEMORY, OK, Entry, entry_bytes, is_change
@@ -278,7 +281,7 @@ cdef bint process_python(Member* m, int64_t now_ns) noexcept nogil:
     cdef bint more = False
     cdef int code = OK
     if m.python.first_term == 0 and m.raft.lead != 0:
-        m.python.first_term = m.raft.term
+        gauge_set(&m.python.first_term, m.raft.term)
     if m.python.raised or m.python.marks.size:
         code = skipping_step(m, now_ns, clock_monotonic_ns(), &more)
     if code == OK:
@@ -311,6 +314,8 @@ cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil:
 
 cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil:
     cdef bint more = False
+    if m.python.present:
+        code_note_propose(m, now_ns)
     while may_take_ready(m) and raft_has_ready(m.raft):
         if not take_ready(m, now_ns):
             break

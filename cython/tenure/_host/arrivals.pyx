@@ -7,31 +7,36 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._host.divergence cimport DATA_HASHES, divergence_agrees, divergence_group
-from tenure._host.forward_frames cimport DATA_ANSWER, group_of_frame
-from tenure._host.forwarder cimport forwarder_answer, forwarder_answers_lost, forwarder_commands_lost
 from tenure._host.front_end cimport FIRST_FRONT_DATA, FrontCalls
-from tenure._host.host_state cimport Host, own_member, replica_of
-from tenure._host.hung_apply cimport DATA_HUNG, hung_apply_reported
-from tenure._host.member cimport (
+from tenure._host.group.divergence cimport DATA_HASHES, divergence_agrees, divergence_group
+from tenure._host.group.member cimport (
     OUTCOME_BEGUN_ANEW, OUTCOME_DIVERGED, OUTCOME_UNKNOWN, Member, member_fail, member_receive, member_reconnected,
     member_watch_lease,
 )
-from tenure._host.peer_requests cimport peer_requests_cancel, peer_requests_data
+from tenure._host.group.shared_reads cimport DATA_READS, shared_reads_arrived, shared_reads_group
+from tenure._host.group.timekeeper cimport timekeeper_catch_up
+from tenure._host.host_state cimport Host, own_member, replica_of
+from tenure._host.link_watch cimport (
+    DATA_PROGRESS, DATA_REDIAL, link_connected, link_disconnected, link_fell_silent, link_progress_reported, link_progressed,
+)
+from tenure._host.machines.hung_apply cimport DATA_HUNG, hung_apply_reported
 from tenure._host.peers.identity cimport identity_assigned, identity_refused
 from tenure._host.peers.links cimport links_data, links_greet
 from tenure._host.peers.peer_info cimport (
     DATA_IDENTITY, Greeting, PeerInfo, peer_info_greeted, peer_info_of, peer_info_reached, peer_info_refused,
     peer_info_refutes, peer_info_shares_group,
 )
-from tenure._host.peers.roster cimport DATA_ROSTER
-from tenure._host.replica cimport Replica
-from tenure._host.shared_reads cimport DATA_READS, shared_reads_arrived, shared_reads_group
+from tenure._host.requests.forward_frames cimport DATA_ANSWER, group_of_frame
+from tenure._host.requests.forwarder cimport forwarder_answer, forwarder_answers_lost, forwarder_commands_lost
+from tenure._host.requests.peer_requests cimport peer_requests_cancel, peer_requests_data
+from tenure._host.requests.replica cimport Replica
 from tenure._host.snapshots.transfer cimport DATA_SNAPSHOT, SnapshotData, transfer_data, transfer_data_group, transfer_hold
-from tenure._host.timekeeper cimport timekeeper_catch_up
+from tenure._host.state.roster cimport DATA_ROSTER
 from tenure._net.connections cimport find_peer
 from tenure._net.handshake cimport Refused
-from tenure._net.transport cimport PeerStatistics, TransportCallbacks, TransportConfig, transport_open, transport_statistics
+from tenure._net.transport cimport (
+    PeerStatistics, TransportCallbacks, TransportConfig, transport_open, transport_redial, transport_statistics,
+)
 from tenure._raft.membership_status cimport raft_acknowledged_by
 from tenure._raft.raft cimport raft_report_unreachable
 from tenure._raft.types cimport MSG_SNAP, Message
@@ -58,7 +63,6 @@ cdef void unreachable(void* context, uint64_t peer) noexcept nogil:
         r = replica_of(host, group)
         raft_report_unreachable(r.member.raft, peer)
         forwarder_commands_lost(r.forwarder, peer)
-        peer_requests_cancel(r.peer_requests, peer)
 
 
 cdef void reconnected(Host* host, uint64_t peer, bint inbound) noexcept nogil:
@@ -109,6 +113,10 @@ cdef void deliver_data(void* context, uint64_t peer, uint32_t kind, const char* 
         if is_first_greeting(host, peer):
             reconnected(host, peer, True)
         greeted(host, peer, bytes, size, False)
+    elif kind == DATA_PROGRESS:
+        link_progress_reported(host, peer)
+    elif kind == DATA_REDIAL:
+        transport_redial(host.transport, peer)
     elif kind == DATA_IDENTITY:
         identity_assigned(&host.identity, bytes, size)
     elif kind >= FIRST_FRONT_DATA:
@@ -128,6 +136,7 @@ cdef void connected(void* context, uint64_t peer) noexcept nogil:
     cdef uint32_t i
     peer_info_reached(&host.peer_infos, peer)
     links_greet(&host.peer_links, &host.peer_infos, own_member(host), host.transport, peer)
+    link_connected(host, peer)
     reconnected(host, peer, False)
     for i in range(host.fronts_count):
         host.fronts[i].reached(host.fronts[i].self, peer)
@@ -171,6 +180,9 @@ cdef int host_listen(Host* host, TransportConfig* config) noexcept nogil:
     callbacks.unreachable = unreachable
     callbacks.deliver_data = deliver_data
     callbacks.connected = connected
+    callbacks.disconnected = link_disconnected
+    callbacks.fell_silent = link_fell_silent
+    callbacks.progressed = link_progressed
     callbacks.introduced = introduced
     callbacks.refused = refused
     callbacks.explain = explain

@@ -14,9 +14,9 @@ A *front end* is a protocol server, such as the one for Redis clients. A *pass* 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.wakeup cimport LoopWakeup
-from tenure._host.evaluator cimport Evaluator
-from tenure._host.forwarder cimport Forwarder
-from tenure._host.member cimport Member
+from tenure._host.group.member cimport Member
+from tenure._host.requests.evaluator cimport Evaluator
+from tenure._host.requests.forwarder cimport Forwarder
 from tenure._net.tls cimport TlsContext
 from tenure._net.transport cimport Transport
 

@@ -13,19 +13,19 @@ from tenure._core.posix cimport (
 )
 from tenure._core.queue cimport queue_close, queue_drained, queue_free, queue_open, queue_pop_batch
 from tenure._core.wakeup cimport loop_wakeup_close, loop_wakeup_notify, loop_wakeup_open, wakeup_notify
-from tenure._host.evaluator cimport evaluator_free
-from tenure._host.forwarder cimport forwarder_free
+from tenure._host.group.member cimport OUTCOME_CLOSED, ApplyBatch, member_release
 from tenure._host.host_state cimport Host, HostConfig, host_threads_free, host_threads_new
-from tenure._host.log_writer cimport writer_start, writer_stop
 from tenure._host.loop cimport WAKEUP_TOKEN, loop_body
-from tenure._host.member cimport OUTCOME_CLOSED, ApplyBatch, member_release
-from tenure._host.peer_requests cimport peer_requests_free
+from tenure._host.machines.python_machine cimport apply_batch_free
 from tenure._host.peers.links cimport links_release
 from tenure._host.peers.peer_info cimport peer_info_release
-from tenure._host.python_machine cimport apply_batch_free
-from tenure._host.snapshots.snapshotter cimport snapshotter_start, snapshotter_stop
+from tenure._host.requests.evaluator cimport evaluator_free
+from tenure._host.requests.forwarder cimport forwarder_free
+from tenure._host.requests.peer_requests cimport peer_requests_free
+from tenure._host.state.waiter cimport waiter_answer
 from tenure._host.submissions cimport Submission, submission_free
-from tenure._host.waiter cimport waiter_answer
+from tenure._host.workers.log_writer cimport writer_start, writer_stop
+from tenure._host.workers.snapshotter cimport snapshotter_start, snapshotter_stop
 from tenure._net.transport cimport transport_close
 from tenure._storage.directory cimport directory_close
 from tenure._storage.wal cimport wal_close
@@ -119,7 +119,7 @@ cdef void host_stop(Host* host, bint at_once) noexcept nogil:
 
 
 cdef void release_resources(Host* host) noexcept nogil:
-    """Release the sockets, the log and the directory lock, so that the directory can be reopened right after closing."""
+    """Release the sockets and the log, so that the member can be reopened right after closing."""
     cdef uint32_t i
     for i in range(host.fronts_count):
         host.fronts[i].close(host.fronts[i].self)
@@ -129,6 +129,9 @@ cdef void release_resources(Host* host) noexcept nogil:
     if host.wal != NULL:
         wal_close(host.wal)
         host.wal = NULL
+
+
+cdef void host_unlock(Host* host) noexcept nogil:
     if host.directory != NULL:
         directory_close(host.directory)
         host.directory = NULL
@@ -139,6 +142,7 @@ cdef void host_free(Host* host) noexcept nogil:
     cdef void* batch
     cdef size_t i
     release_resources(host)
+    host_unlock(host)
     for i in range(host.fronts_count):
         host.fronts[i].free(host.fronts[i].self)
     for i in range(host.replicas.size):

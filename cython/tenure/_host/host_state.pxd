@@ -12,13 +12,13 @@ from tenure._core.queue cimport Queue
 from tenure._core.vec cimport Vec
 from tenure._core.wakeup cimport LoopWakeup, Wakeup
 from tenure._host.front_end cimport MAX_FRONT_ENDS, FrontCalls
-from tenure._host.log_writer cimport Writer
-from tenure._host.member cimport Member
+from tenure._host.group.member cimport Member
 from tenure._host.peers.identity cimport Identity
 from tenure._host.peers.links cimport PeerLinks
 from tenure._host.peers.peer_info cimport PeerInfos
-from tenure._host.replica cimport Replica
-from tenure._host.snapshots.snapshotter cimport Snapshotter
+from tenure._host.requests.replica cimport Replica
+from tenure._host.workers.log_writer cimport Writer
+from tenure._host.workers.snapshotter cimport Snapshotter
 from tenure._net.transport cimport Transport
 from tenure._storage.directory cimport Directory
 from tenure._storage.wal cimport Wal

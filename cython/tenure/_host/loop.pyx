@@ -32,32 +32,34 @@ from tenure._core.posix cimport epoll_event, epoll_wait
 from tenure._core.queue cimport queue_drained, queue_size
 from tenure._core.wakeup cimport loop_wakeup_arm, loop_wakeup_disarm
 from tenure._host.apply cimport member_process, member_send_early
-from tenure._host.divergence cimport divergence_tick
-from tenure._host.evaluator cimport (
-    evaluator_busy, evaluator_due_ns, evaluator_end, evaluator_gathers_until_ns, evaluator_step, evaluator_tick,
-)
-from tenure._host.forwarder cimport (
-    forwarder_applied, forwarder_busy, forwarder_due_ns, forwarder_end, forwarder_step, forwarder_tick,
-)
 from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls
-from tenure._host.host_state cimport Host, own_member, replica_of
-from tenure._host.log_writer cimport WriteJob, writer_take_done
-from tenure._host.member cimport (
+from tenure._host.group.divergence cimport divergence_tick
+from tenure._host.group.health cimport health_tick
+from tenure._host.group.member cimport (
     OUTCOME_CLOSED, OUTCOME_UNKNOWN, Member, member_due_ns, member_fail, member_members_changed, member_rest_ticks,
     member_status_changed, member_tick, member_watch_lease, member_written,
 )
-from tenure._host.peer_requests cimport peer_requests_due_ns, peer_requests_tick
+from tenure._host.group.shared_reads cimport share_reads, shared_reads_due_ns
+from tenure._host.group.timekeeper cimport timekeeper_tick
+from tenure._host.host_state cimport Host, own_member, replica_of
+from tenure._host.link_watch cimport link_check_followers
 from tenure._host.peers.group_sync cimport group_sync_tick
 from tenure._host.peers.identity cimport identity_done, identity_step
 from tenure._host.peers.links cimport links_due_ns, links_follow, links_tick
 from tenure._host.peers.peer_info cimport peer_info_builds, peer_info_tick, greeting_is_due
-from tenure._host.replica cimport Replica
-from tenure._host.shared_reads cimport share_reads, shared_reads_due_ns
+from tenure._host.requests.evaluator cimport (
+    evaluator_busy, evaluator_due_ns, evaluator_end, evaluator_gathers_until_ns, evaluator_step, evaluator_tick,
+)
+from tenure._host.requests.forwarder cimport (
+    forwarder_applied, forwarder_busy, forwarder_due_ns, forwarder_end, forwarder_step, forwarder_tick,
+)
+from tenure._host.requests.peer_requests cimport peer_requests_due_ns, peer_requests_tick
+from tenure._host.requests.replica cimport Replica
 from tenure._host.snapshots.scheduling cimport snapshots_done, snapshots_step, snapshots_tick
-from tenure._host.snapshots.snapshotter cimport JOB_IDENTIFY, JOB_WRITE, SnapshotJob, snapshotter_take_done
 from tenure._host.snapshots.transfer cimport transfer_done, transfer_tick
 from tenure._host.submissions cimport take_submissions
-from tenure._host.timekeeper cimport timekeeper_tick
+from tenure._host.workers.log_writer cimport WriteJob, writer_take_done
+from tenure._host.workers.snapshotter cimport JOB_IDENTIFY, JOB_WRITE, SnapshotJob, snapshotter_take_done
 from tenure._net.transport cimport transport_due_ns, transport_flush, transport_hang_up, transport_on_event, transport_tick
 from tenure._raft.holding cimport raft_want_grants
 from tenure._raft.lease_rule cimport is_sole_voter
@@ -185,6 +187,7 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
             share_reads(m)
         if m.group != 0:
             group_sync_tick(m, own_member(host), now_ns, monotonic_ns)
+    health_tick(m, monotonic_ns)
     if r.evaluator != NULL:
         evaluator_tick(r.evaluator, now_ns, monotonic_ns)
     forwarder_tick(r.forwarder, monotonic_ns)
@@ -225,6 +228,7 @@ cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
     # Every CHECK_NS, process the idle groups too: nothing else would trigger a retry that such a group has postponed.
     if monotonic_ns >= host.check_ns:
         host.check_ns = monotonic_ns + CHECK_NS
+        link_check_followers(host, monotonic_ns)
         for i in range(host.replicas.size):
             host.replicas.data[i].awake = True
     if pinned_by != 0 and host.replicas.size > 1:

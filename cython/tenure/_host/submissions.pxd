@@ -5,14 +5,14 @@ permission for a follower to read locally. A Python state machine begins a new *
 (`python_machine.pyx`).
 """
 
-from libc.stdint cimport int32_t, uint32_t, uint64_t
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.lease cimport LeaseWord
+from tenure._host.group.member cimport Applied
 from tenure._host.host_state cimport Host
-from tenure._host.member cimport Applied
-from tenure._host.python_machine cimport Pieces
-from tenure._host.waiter cimport Waiter
+from tenure._host.machines.python_machine cimport Pieces
+from tenure._host.state.waiter cimport Waiter
 from tenure._net.tls cimport TlsContext
 
 cdef enum SubmissionKind:
@@ -48,6 +48,14 @@ cdef enum SubmissionKind:
     SUBMIT_RAISED = 31
     SUBMIT_DUMPED = 32          # `dump`: a Python machine's state at index `argument`; null if the snapshot failed
     SUBMIT_HASHED = 33          # `hash`: the hash of a Python machine's state at index `argument`
+    # Whether the dump at index `argument` can be loaded. The report holds in every generation.
+    SUBMIT_CHECKED = 34
+
+cdef enum MachineFlag:
+    FROM_ENVIRONMENT = 1        # SUBMIT_RAISED: see `PythonMachine.is_from_environment`
+    DUMP_AFTER_ROLLBACK = 2     # SUBMIT_RAISED
+    AWAITS_CHECK = 4            # SUBMIT_DUMPED: a SUBMIT_CHECKED follows
+    IS_SOUND = 8                # SUBMIT_CHECKED
 
 cdef struct Submission:
     int32_t kind
@@ -57,6 +65,8 @@ cdef struct Submission:
     # The fields from here to `hash` are set by a Python state machine's thread. The loop ignores that thread's results
     # if `generation` is not the current one, which means that the restore of a snapshot has begun since.
     uint32_t generation
+    uint32_t flags              # of `MachineFlag`
+    int64_t rest_ns             # see `snapshots_checked`
     Applied* results
     size_t results_count
     Pieces* dump

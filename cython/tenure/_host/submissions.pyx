@@ -3,7 +3,7 @@
 A push makes a system call only if the loop is asleep. Consecutive proposals for one group become one append. A caller
 that gave up before its submission was taken knows for certain that the operation never began.
 
-A *pass* is one iteration of the host's loop (`loop.pyx`). A *claim* records whether a caller's operation has begun, and
+A *pass* is one iteration of the host's loop (`loop.pyx`). A *phase* records whether a caller's operation has begun, and
 whether the caller has given up (`waiter.pyx`).
 """
 
@@ -17,25 +17,25 @@ from tenure._core.lease cimport lease_release
 from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
 from tenure._core.wakeup cimport loop_wakeup_notify
 from tenure._host.apply cimport member_applied
-from tenure._host.divergence cimport divergence_add
-from tenure._host.evaluator cimport evaluator_propose
-from tenure._host.forwarder cimport forwarder_submit
-from tenure._host.gauges cimport gauge_set
-from tenure._host.host_state cimport MAX_GROUPS, Host, replica_of
-from tenure._host.hung_apply cimport is_known_to_hang
-from tenure._host.member cimport (
+from tenure._host.group.divergence cimport divergence_add
+from tenure._host.group.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, Member, member_change, member_fail,
     member_members, member_propose, member_read,
 )
-from tenure._host.member_state cimport OUTCOME_HUNG_TARGET
+from tenure._host.host_state cimport MAX_GROUPS, Host, replica_of
+from tenure._host.machines.hung_apply cimport is_known_to_hang
+from tenure._host.machines.python_machine cimport pieces_free
+from tenure._host.machines.skipped_commands cimport skipping_raised
 from tenure._host.peers.links cimport links_meet, links_peers
 from tenure._host.peers.peer_info cimport DATA_IDENTITY, peer_info_report
-from tenure._host.python_machine cimport pieces_free
-from tenure._host.repetition cimport AWAIT_APPLY, DELIVER_NUMBERED, NUMBERED, REPEATABLE
-from tenure._host.replica cimport Replica
-from tenure._host.skipped_commands cimport skipping_raised
-from tenure._host.snapshots.scheduling cimport snapshots_dumped, snapshots_request
-from tenure._host.waiter cimport Caller, caller_take, waiter_answer
+from tenure._host.requests.evaluator cimport evaluator_propose
+from tenure._host.requests.forwarder cimport forwarder_submit
+from tenure._host.requests.repetition cimport AWAIT_APPLY, DELIVER_NUMBERED, NUMBERED, REPEATABLE
+from tenure._host.requests.replica cimport Replica
+from tenure._host.snapshots.scheduling cimport snapshots_checked, snapshots_dumped, snapshots_request
+from tenure._host.state.gauges cimport gauge_set
+from tenure._host.state.member_state cimport OUTCOME_HUNG_TARGET
+from tenure._host.state.waiter cimport Caller, caller_take, waiter_answer
 from tenure._net.tls cimport tls_context_release
 from tenure._net.transport cimport transport_send_data, transport_set_tls
 from tenure._raft.holding cimport raft_want_grants
@@ -135,6 +135,8 @@ cdef void take_one(Host* host, Member* m, Submission* s, int64_t now_ns) noexcep
         answer(s, m, OUTCOME_OK)
     elif s.kind == SUBMIT_FAIL:
         member_fail(m, <int>s.argument, OUTCOME_UNKNOWN)
+    elif s.kind == SUBMIT_CHECKED:
+        snapshots_checked(m, s.argument, s.flags & IS_SOUND != 0, s.rest_ns, clock_monotonic_ns())
     elif m.python.present and s.generation == m.python.generation:
         take_from_machine(m, s, now_ns)
 
@@ -145,14 +147,15 @@ cdef void take_from_machine(Member* m, Submission* s, int64_t now_ns) noexcept n
         member_applied(m, s.argument, s.results, s.results_count, now_ns)
         s.results_count = 0
     elif s.kind == SUBMIT_RAISED:
-        skipping_raised(m, s.argument, now_ns)
+        m.python.dump_after_rollback = s.flags & DUMP_AFTER_ROLLBACK != 0
+        skipping_raised(m, s.argument, s.flags & FROM_ENVIRONMENT != 0, now_ns)
     elif s.kind == SUBMIT_DUMPED:
         # The dump is outdated if another member's snapshot was installed after the dump was requested.
         if s.argument == m.raft.log.applied:
-            snapshots_dumped(m, s.dump, clock_monotonic_ns())
+            snapshots_dumped(m, s.dump, s.flags & AWAITS_CHECK != 0, clock_monotonic_ns())
             s.dump = NULL
         else:
-            snapshots_dumped(m, NULL, clock_monotonic_ns())
+            snapshots_dumped(m, NULL, False, clock_monotonic_ns())
     elif s.kind == SUBMIT_HASHED:
         divergence_add(m, s.argument, s.hash)
         gauge_set(&m.gauges.state_hash, s.hash)

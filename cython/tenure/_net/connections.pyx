@@ -190,6 +190,8 @@ cdef void connection_close(Transport* t, Connection* c, int reason) noexcept nog
     t.dead = c
     if peer == NULL:
         return
+    if c.state == OPEN:
+        peer.disconnection_due = t.reports_due = True
     if peer.inbound == c:
         peer.inbound = NULL
     if peer.outbound == c:

@@ -259,6 +259,7 @@ cdef void on_hello(Transport* t, Connection* c, const Frame* frame) noexcept nog
     c.since_ns = clock_monotonic_ns()
     c.peer = peer
     peer.inbound = c
+    peer.silence.waited_ns = 0
     if not peer.has_other_groups:   # otherwise the two would dial and refuse each other without a pause
         redial_soon(peer)           # it is up, so dial it without delay
 

@@ -11,8 +11,8 @@ outage. It never blocks, starts no thread, and allocates nothing that a stranger
 A host that is not a peer yet, but knows the ids of the cluster and of this host, may send its roster before it is refused
 (`introduced`). So a member can rejoin even if all members that it knew were replaced.
 
-Callbacks come from `transport_on_event` (all), `transport_flush` and `transport_tick` (`unreachable`), never from inside
-`transport_send`. A callback may call everything here, `transport_close` included.
+Callbacks come from `transport_on_event` (all), `transport_flush` and `transport_tick` (`unreachable`, `disconnected` and
+`fell_silent`), never from inside `transport_send`. A callback may call everything here, `transport_close` included.
 """
 
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
@@ -49,12 +49,16 @@ cdef void transport_flush(Transport* t) noexcept nogil
 # epoll reported `events` for `data.u64`; True when the token belongs to the transport (tokens carry a tag in the high byte).
 # A token of a connection that is gone is the transport's too, and does nothing.
 cdef bint transport_on_event(Transport* t, uint64_t token, uint32_t events) noexcept nogil
-# Reconnects, handshake time-outs; called about every 10 ms.
+# Reconnects, handshake time-outs, silence; called about every 10 ms.
 cdef void transport_tick(Transport* t, int64_t monotonic_ns) noexcept nogil
 # The instant of CLOCK_MONOTONIC at which a tick is wanted next; 0: at once, INT64_MAX: none is needed now.
 cdef int64_t transport_due_ns(const Transport* t) noexcept nogil
 # False: no such peer.
 cdef bint transport_statistics(Transport* t, uint64_t peer, PeerStatistics* into) noexcept nogil
+# For how long one of the two directions to this peer has not worked. Up to two seconds are normal. 0: no such peer.
+cdef int64_t transport_outage_ns(Transport* t, uint64_t peer) noexcept nogil
+# Call when a peer reports that nothing arrives from this host. Replaces the connection to that peer.
+cdef void transport_redial(Transport* t, uint64_t peer) noexcept nogil
 cdef void transport_totals(Transport* t, TransportStatistics* into) noexcept nogil
 # Replaces the credentials for new connections, and closes those whose secret was removed. Only for a transport that was
 # opened with TLS.

@@ -39,6 +39,7 @@ from tenure._net.peer_authentication cimport (
 )
 from tenure._net.resolver cimport resolver_descriptor, resolver_stop
 from tenure._net.route cimport Destination, Route, route_set
+from tenure._net.silence cimport silence_heard, silence_reported, silence_tick
 from tenure._net.socket cimport (
     EEXIST, EINVAL, ENOENT, ENOMEM, SHUT_RDWR, SOCK_CLOEXEC, SOCK_NONBLOCK, SOCK_STREAM, SOL_SOCKET, SOMAXCONN, SO_REUSEADDR,
     bind, getsockname, listen, ntohs, setsockopt, shutdown, sockaddr, sockaddr_in, sockaddr_storage, socket, socklen_t,
@@ -51,8 +52,9 @@ from tenure._net.tls cimport (
 from tenure._net.transport_state cimport (
     CLOSE_BAD_CHECKSUM, CLOSE_BAD_FLAGS, CLOSE_BAD_LENGTH, CLOSE_BAD_MAGIC, CLOSE_BAD_MESSAGE, CLOSE_BAD_TYPE,
     CLOSE_BAD_VERSION, CLOSE_CROWDED, CLOSE_END, CLOSE_ERROR, CLOSE_INTRODUCED, CLOSE_LOCAL, CLOSE_MEMORY, CLOSE_REFUSED,
-    CLOSE_SUPERSEDED, CLOSE_TIMEOUT, CLOSE_UNEXPECTED, CLOSE_WRONG_SENDER, CONNECTING, INTRODUCING, OPEN, SECURING, SHAKING,
-    TRANSPORT_TOKEN_TAG, Connection, Peer, PeerStatistics, Transport, TransportCallbacks, TransportConfig, TransportStatistics,
+    CLOSE_SILENT, CLOSE_SUPERSEDED, CLOSE_TIMEOUT, CLOSE_UNEXPECTED, CLOSE_WRONG_SENDER, CONNECTING, INTRODUCING, OPEN,
+    SECURING, SHAKING, TRANSPORT_TOKEN_TAG, Connection, Peer, PeerStatistics, Transport, TransportCallbacks, TransportConfig,
+    TransportStatistics,
 )
 from tenure._raft.types cimport Message, message_release
 
@@ -64,6 +66,9 @@ cdef enum:
     READ_CHUNK_BYTES = 64 * 1024
     KEPT_BYTES = 1024 * 1024                # an empty buffer above this size is freed
     HANDSHAKE_TIMEOUT_NS = 2000 * 1000 * 1000
+    # How long a frame must be unfinished for `progressed`, and how often that is repeated. On a fast link, the reader
+    # catches up with the sender sooner.
+    PROGRESS_NS = 25 * 1000 * 1000
     TLS_FIRST_BYTE = 0x16                   # the first byte of a TLS handshake
 
 CLOSE_REASON_NAMES = {
@@ -85,6 +90,7 @@ CLOSE_REASON_NAMES = {
     CLOSE_MEMORY: "memory",
     CLOSE_LOCAL: "local",
     CLOSE_INTRODUCED: "introduced",
+    CLOSE_SILENT: "silent",
 }
 
 
@@ -148,6 +154,15 @@ cdef uint64_t allowed_bytes(const Transport* t, const Connection* c) noexcept no
     return t.max_frame_bytes if c.state == OPEN and not c.dialled else <uint64_t>HANDSHAKE_FRAME_BYTES
 
 
+cdef void note_unfinished(Transport* t, Connection* c, int64_t now_ns) noexcept nogil:
+    """A read has ended within a frame. A backlog of many frames counts like one large frame."""
+    if c.unfinished_ns == 0:
+        c.unfinished_ns = now_ns
+    elif now_ns - c.unfinished_ns >= PROGRESS_NS and c.state == OPEN and not c.dialled and t.callbacks.progressed != NULL:
+        c.unfinished_ns = now_ns
+        t.callbacks.progressed(t.callbacks.context, c.peer.id)
+
+
 cdef void parse_input(Transport* t, Connection* c, int64_t now_ns) noexcept nogil:
     cdef Frame frame
     cdef FrameResult result
@@ -157,6 +172,7 @@ cdef void parse_input(Transport* t, Connection* c, int64_t now_ns) noexcept nogi
         result = frame_parse(buffer_front(&c.input), buffer_size(&c.input), allowed, &frame)
         if result == FRAME_INCOMPLETE:
             c.missing_bytes = frame.bytes - buffer_size(&c.input) if frame.bytes else 0
+            note_unfinished(t, c, now_ns)
             return
         if result != FRAME_WHOLE:
             if c.tls == NULL and c.state == SHAKING and not c.dialled and buffer_front(&c.input)[0] == TLS_FIRST_BYTE:
@@ -167,7 +183,7 @@ cdef void parse_input(Transport* t, Connection* c, int64_t now_ns) noexcept nogi
         on_frame(t, c, &frame, now_ns)
         if c.fd >= 0:
             buffer_consume(&c.input, frame.bytes)
-    c.missing_bytes = 0
+    c.missing_bytes = c.unfinished_ns = 0
 
 
 cdef void read_input(Transport* t, Connection* c) noexcept nogil:
@@ -187,6 +203,8 @@ cdef void read_input(Transport* t, Connection* c) noexcept nogil:
         if budget:
             available = min(available, budget)
         count = stream_receive(c.fd, c.tls, into, available)
+        if c.state == OPEN and not c.dialled and (count > 0 or (count < 0 and errno == EAGAIN)):
+            silence_heard(c.peer)           # EAGAIN: a part of a TLS record has arrived
         if count <= 0:
             if count == 0:
                 connection_close(t, c, CLOSE_END)
@@ -235,6 +253,12 @@ cdef void report_errors(Transport* t) noexcept nogil:
         if t.peers.data[i].report_due:
             t.peers.data[i].report_due = False
             t.callbacks.unreachable(t.callbacks.context, t.peers.data[i].id)
+        i += 1
+    i = 0
+    while not t.closing and i < t.peers.size and t.callbacks.disconnected != NULL:
+        if t.peers.data[i].disconnection_due:
+            t.peers.data[i].disconnection_due = False
+            t.callbacks.disconnected(t.callbacks.context, t.peers.data[i].id)
         i += 1
 
 
@@ -488,6 +512,8 @@ cdef void transport_tick(Transport* t, int64_t monotonic_ns) noexcept nogil:
         peer = t.peers.data[i]
         if peer.outbound == NULL and peer.dial_at_ns <= monotonic_ns:
             dial(t, peer, monotonic_ns)
+    if t.callbacks.fell_silent != NULL:
+        silence_tick(t, monotonic_ns)
     report_errors(t)
     leave(t)
 
@@ -520,6 +546,19 @@ cdef bint transport_statistics(Transport* t, uint64_t peer, PeerStatistics* into
     into.connected = found.outbound != NULL and found.outbound.state == OPEN
     into.queued_bytes = buffer_size(&found.outbound.output) if into.connected else 0
     return True
+
+
+cdef int64_t transport_outage_ns(Transport* t, uint64_t peer) noexcept nogil:
+    cdef const Peer* found = find_peer(t, peer)
+    return 0 if found == NULL else max(found.silence.unheard_ns, found.silence.unconnected_ns)
+
+
+cdef void transport_redial(Transport* t, uint64_t peer) noexcept nogil:
+    cdef Peer* found = find_peer(t, peer)
+    if found != NULL:
+        enter(t)
+        silence_reported(t, found)
+        leave(t)
 
 
 cdef void transport_totals(Transport* t, TransportStatistics* into) noexcept nogil:

@@ -33,7 +33,8 @@ cdef enum CloseReason:
     CLOSE_MEMORY = 17
     CLOSE_LOCAL = 18            # closed by this host: new address, peer removed, transport closed
     CLOSE_INTRODUCED = 19       # an unknown host has sent its roster
-    CLOSE_REASONS = 20
+    CLOSE_SILENT = 20           # nothing has arrived from the peer, or at the peer (silence.pxd)
+    CLOSE_REASONS = 21
 
 cdef struct TransportCallbacks:
     void* context
@@ -48,6 +49,13 @@ cdef struct TransportCallbacks:
 
     # A dialled peer has answered; the next frame sent is the first that it receives. May be null.
     void (*connected)(void* context, uint64_t peer) noexcept nogil
+    # An open connection to or from this peer has closed, for whatever reason. May be null.
+    void (*disconnected)(void* context, uint64_t peer) noexcept nogil
+    # Both connections were closed because nothing arrives from this peer (silence.pxd). Called once until something does.
+    # Null: peers may be silent.
+    void (*fell_silent)(void* context, uint64_t peer) noexcept nogil
+    # Bytes keep arriving from this peer, but a frame has been unfinished for a while. Called repeatedly. May be null.
+    void (*progressed)(void* context, uint64_t peer) noexcept nogil
     # The first data from a host of this cluster that is not a peer; its connection is then closed. Null: such hosts are
     # refused.
     void (*introduced)(void* context, uint64_t host, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
@@ -72,6 +80,7 @@ cdef struct TransportConfig:
 
 cdef struct PeerStatistics:
     bint connected
+    bint is_silent              # its connections were closed for silence, and nothing has arrived since
     uint64_t sent_messages, dropped_messages, received_messages, queued_bytes, reconnects, refused_handshakes
     int64_t last_received_ns
     int64_t since_ns            # CLOCK_MONOTONIC: since when it is connected, or is not
@@ -92,6 +101,12 @@ cdef enum ConnectionState:
     INTRODUCING = 3             # accepted from an unknown host, which may send one frame of data
     SECURING = 4                # in the TLS handshake; SHAKING comes next
 
+cdef struct Silence:
+    # Durations without the pauses of this process; see silence.pxd.
+    int64_t unheard_ns          # since the last byte from the peer
+    int64_t waited_ns           # the part of `unheard_ns` that was spent on the present connections
+    int64_t unconnected_ns      # since the dialled connection last worked
+
 cdef struct Peer:
     uint64_t id
     Route route                 # where to dial
@@ -103,8 +118,10 @@ cdef struct Peer:
     uint32_t secret             # which secret is presented to it; the next after each refusal
     bint reported               # an error was reported and is not over
     bint report_due
+    bint disconnection_due      # `disconnected` is yet to be called
     bint was_connected
     bint has_other_groups       # its last WELCOME named another number of groups
+    Silence silence
     PeerStatistics statistics
 
 cdef struct Connection:
@@ -116,6 +133,8 @@ cdef struct Connection:
     uint32_t slot
     uint64_t token
     uint64_t missing_bytes      # of the frame that has begun
+    # Since when every read has ended within a frame, or when `progressed` was last called for that; 0: no frame has begun.
+    int64_t unfinished_ns
     int64_t since_ns            # when it was opened or, once OPEN, when its handshake ended
     Peer* peer                  # null until an accepted connection has completed its handshake
     uint64_t stranger_id        # while INTRODUCING
@@ -132,6 +151,7 @@ cdef struct Transport:
     int64_t handshake_timeout_ns
     TlsContext* tls             # null: in the clear
     int64_t strangers_ns        # time spent on handshakes with unknown hosts since the last flush
+    int64_t ticked_ns           # CLOCK_MONOTONIC: the last call of `silence_tick`
     int epoll_fd
     int listen_fd
     Resolver* resolver          # null until a name is to be looked up

@@ -1,7 +1,7 @@
 """This member's promise: until `promise_until_ns` of its own clock it grants no vote and starts no campaign.
 
 Every member keeps its promise, learners included. No change of role, term, leader or configuration affects it. There are
-two exceptions. The member may vote for the promise's *holder*, the leader to which it was made. And the holder may
+two exceptions. The member may vote for the leader to which it made the promise, `promised_to`. And that leader may
 *release* the promise for one term. The leader of `release_term` withdrew its lease before sending the release, and its
 election proves that no older lease is left. So promises made up to that term do not bind in release_term + 1.
 
@@ -62,7 +62,7 @@ cdef int64_t promise_make(Raft* r, const Message* m) noexcept nogil:
     promised = min(m.promise_ns, durable_bound(r))
     if promised > 0:
         r.promise_until_ns = max(r.promise_until_ns, r.now_ns + promised)
-        r.promise_holder = m.from_
+        r.promised_to = m.from_
         r.promise_term = m.term
     return promised
 
@@ -75,7 +75,7 @@ cdef int64_t promise_remaining(
         return grants_remaining_ns(r)
     if r.now_ns >= r.promise_until_ns:
         return 0
-    if candidate == r.promise_holder:
+    if candidate == r.promised_to:
         return 0
     if release_term != 0 and term == release_term + 1 and r.promise_term <= release_term:
         return 0
@@ -91,7 +91,7 @@ cdef void promise_on_start(Raft* r) noexcept nogil:
     """
     if r.promise_bound_ns <= 0 or not guard_on(r.config.guards_off, GUARD_RESTART):
         return
-    r.promise_holder = NO_MEMBER
+    r.promised_to = NO_MEMBER
     r.promise_term = r.term
     r.restart_wait_ns = r.promise_bound_ns
     promise_on_clock(r)
@@ -105,7 +105,7 @@ cdef void promise_on_clock(Raft* r) noexcept nogil:
 
 
 cdef void promise_forgotten(Raft* r) noexcept nogil:
-    r.promise_holder = NO_MEMBER
+    r.promised_to = NO_MEMBER
     r.promise_term = r.term
     r.restart_wait_ns = MAX_PROMISE_NS
     promise_on_clock(r)

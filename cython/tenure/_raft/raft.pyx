@@ -24,6 +24,7 @@ from tenure._core.lease cimport LeaseWord, lease_invalidate, lease_release, leas
 from tenure._core.vec cimport Vec
 from tenure._raft.admission cimport admission_check
 from tenure._raft.changer cimport configuration_is_sane
+from tenure._raft.contact cimport contact_on_candidate
 from tenure._raft.election cimport (
     become_follower,
     hup,
@@ -328,6 +329,7 @@ cdef int raft_step(Raft* r, const Message* m, int64_t now_ns) noexcept nogil:
         on_lower_term(r, m)
         return r.failed
     if m.type == MSG_VOTE or m.type == MSG_PRE_VOTE:
+        contact_on_candidate(r, m.from_)
         # A member that has recently heard from its leader ignores requests for votes, unless that leader itself asked for
         # the election.
         sticky = r.config.check_quorum and r.lead != NO_MEMBER and r.election_elapsed < r.config.election_ticks
@@ -402,7 +404,7 @@ cdef void step_other(Raft* r, const Message* m) noexcept nogil:
         r.election_elapsed = 0
         r.campaign_at_ns = 0
         r.lead = r.heard_leader = m.from_
-        r.leader_silent_ticks = 0
+        r.leader_silent_ticks = r.excused_ticks = 0
         time_heard(r, m)
         freshness_on_leader_message(r, m)
         if m.type == MSG_APP:

@@ -70,7 +70,7 @@ cdef struct Progress:
     bint paused             # send no append until the member answers an append or a heartbeat
     int64_t probed_ns       # in state PROBE: when the append in flight was sent; 0 = there is none
     int64_t overtaken_ns    # when the member first answered a heartbeat sent after `probed_ns`; 0 = not yet
-    bint recent_active      # replied since the last check of the quorum
+    bint recent_active      # replied, or made progress (contact.pxd), since the last check of the quorum
     bint is_learner
     uint64_t acked_round    # the highest ReadIndex round that the member acknowledged in this term
     int32_t silent_ticks    # ticks since the member's last reply
@@ -285,7 +285,8 @@ cdef struct Raft:
     int32_t heartbeat_elapsed
     int32_t election_timeout        # randomised, election_ticks <= x < 2 election_ticks
     uint64_t heard_leader   # the leader heard in this term; unlike `lead`, it is kept when this member starts a pre-vote
-    int64_t leader_silent_ticks     # ticks since the leader's last message
+    int64_t leader_silent_ticks     # ticks since the leader's last message, or the last progress of its frame
+    int64_t excused_ticks   # ticks between that message and that progress (contact.pxd)
     # When to retry a pre-vote that a voter refused because it had promised a leader not to vote; 0 = not scheduled.
     int64_t campaign_at_ns
     uint64_t uncommitted_bytes
@@ -294,7 +295,7 @@ cdef struct Raft:
     # This member's promise not to vote (promise.pyx; lease rules 2 and 4). It has fields of its own, which no change of
     # role, term or leader touches.
     int64_t promise_until_ns
-    uint64_t promise_holder
+    uint64_t promised_to
     uint64_t promise_term
     int64_t promise_bound_ns
     int64_t promise_bound_durable_ns

@@ -75,7 +75,7 @@ cdef enum EntryKind:
     ENTRY_CONF_CHANGE_V2 = 2
     # A log's first entry, with the group's random id and initial members. It is applied like a membership change.
     ENTRY_FOUNDING = 3
-    # An instruction to the members' hosts, to skip a failed command (_host/skip_entries.pyx). The Raft core and the
+    # An instruction to the members' hosts, to skip a failed command (_host/machines/skip_entries.pyx). The Raft core and the
     # state machine do not interpret it.
     ENTRY_HOST = 4
 

@@ -1,7 +1,7 @@
 """Support for commands that block on a key, such as BLPOP and XREAD with BLOCK.
 
-A command that finds nothing registers its keys and does not reply. It runs again from the start when one of them changes.
-Inside a transaction or a script it never blocks, and replies that there is nothing.
+A command that finds no data registers its keys and does not reply. It runs again from the start when one of the keys changes.
+Inside a transaction or a script, the command never blocks and gives its empty reply at once.
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -12,14 +12,15 @@ from tenure._store.tree.node cimport Key
 
 # Whether this request may block.
 cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t count) noexcept nogil
-# Parses a timeout in seconds. False: it is invalid, and the reply says so.
+# Parses a timeout in seconds. If the timeout is invalid, replies with an error and returns False.
 cdef bint take_timeout(Call* c, Key argument, int64_t* timeout_ms) noexcept nogil
-# Blocks the command. False: it may not block or has timed out, and must give its empty reply. `timeout_ms` 0: no limit.
-# `even_gone`: also wake when a key is deleted. `noted` returns `note` when the command runs again.
+# Blocks the command. Returns False if the command may not block or has timed out; it must then give its empty reply.
+# A `timeout_ms` of 0 means no limit. With `even_gone`, the deletion of a key also wakes the command. When the command runs
+# again, `noted` returns `note`.
 cdef bint wait_for(
     Call* c, const Key* keys, uint32_t count, int64_t timeout_ms, bint even_gone, Key note) noexcept nogil
 # The note that the command saved when it blocked; empty on its first attempt.
 cdef Key noted(const Call* c) noexcept nogil
-# Whether the command was blocked and `key` does not hold a `type` now. A blocked command skips such a key and keeps waiting:
-# only a new command is refused for a wrong type.
+# Whether the command was blocked and `key` is now missing or not of this `type`. A blocked command skips such a key and keeps
+# waiting: only a new command is refused for a wrong type.
 cdef bint still_lacks(Call* c, Key key, Type type) noexcept nogil

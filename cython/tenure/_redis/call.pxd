@@ -1,15 +1,16 @@
 """A call: one command with its arguments, the state that it runs on, and its reply.
 
-A call is either a *read* of a committed state, on any thread, or (part of) an *atomic write* on the head, on the
-evaluating thread. Command functions do not know which. They find keys with `find_key`, make changes with effects through
-`changed`, and reply with `reply_...`. A read-only command gives the same reply both ways.
+A call is either a *read* of a committed state, on any thread, or (part of) an *atomic write* on the head, on the evaluating
+thread. Command functions do not know which. They find keys with `find_key`, make changes with effects through `changed`, and
+reply with `reply_...`. A read-only command gives the same reply both ways.
 
-A refusal before the first change needs no rollback. So a command checks its arguments first, as Redis does, then reads,
-then writes.
+A refusal before the first change needs no rollback. So a command checks its arguments first, as Redis does, then reads, then
+writes.
 
-Commands skip the keys and fields that have expired by the state's logged time. If only the clock says so, a read must not
-report one as gone, because another member may still see it. The read sets `undecided`, and runs again as an atomic write, which
-logs the time. A command that writes removes the expired items that it names, so applying its effects needs no clock.
+Commands skip the keys and fields that have expired by the state's logged time. If an item has expired only by the current
+clock, a read must not report it as gone, because another member may still see it. The read sets `undecided`, and runs again
+as an atomic write, which logs the time. A command that writes removes the expired items that it names, so applying its
+effects needs no clock.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -22,13 +23,13 @@ from tenure._store.tree.node cimport Item, Key, Root
 from tenure._store.tree.versions cimport Savepoint
 
 cdef enum:
-    MAX_REPLY = 256 << 20      # the limit of one reply; a command that exceeds it is `lost`
+    MAX_REPLY = 256 << 20      # in bytes; a call whose reply is longer sets `lost`
 
 cdef enum CommandFlags:
     FLAG_WRITE = 1 << 0         # may change the state
-    FLAG_READ = 1 << 1          # only reads it
+    FLAG_READ = 1 << 1          # only reads the state
     FLAG_GROWS = 1 << 2         # refused when the store is full (Redis: denyoom)
-    FLAG_MANY = 1 << 3          # makes several changes, which are all undone if one finds no room
+    FLAG_MANY = 1 << 3          # makes several changes, which are all undone if the store has no space for one
     FLAG_BLOCKING = 1 << 4      # may wait for a key
     FLAG_FAST = 1 << 5          # reported to clients, as in Redis
     FLAG_NO_SCRIPT = 1 << 6     # refused in scripts
@@ -38,11 +39,11 @@ cdef enum CommandFlags:
     FLAG_MOVABLE_KEYS = 1 << 10     # the positions of its keys depend on its arguments
     FLAG_SESSION = 1 << 11      # concerns the connection or the server, not the state; the front end runs it
     FLAG_DANGEROUS = 1 << 12    # in the ACL category @dangerous
-    FLAG_MAY_READ = 1 << 13     # may turn out to only read: tried as a read first, as if it were FLAG_READ
+    FLAG_MAY_READ = 1 << 13     # may turn out to change nothing, so it is first tried as a read
     FLAG_WHILE_PAUSED = 1 << 14       # runs while a script is paused, and changes nothing (Redis: allow-busy)
-    FLAG_DEDUPLICATED = 1 << 15         # it deduplicates its own retries
-    FLAG_NO_TOUCH = 1 << 16     # reading a key with it does not count as a use
-    FLAG_SHOWS_USE = 1 << 17    # the leader answers it from the uses of keys, so this member's reads are sent ahead
+    FLAG_DEDUPLICATED = 1 << 15         # the command deduplicates its own retries
+    FLAG_NO_TOUCH = 1 << 16     # does not count as an access to the key (LRU and LFU)
+    FLAG_SHOWS_USE = 1 << 17    # reports the leader's access statistics, so this member first sends its own reads there
 
 cdef enum CommandGroup:
     GROUP_GENERIC, GROUP_STRING, GROUP_BITMAP, GROUP_HASH, GROUP_LIST, GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM
@@ -52,52 +53,53 @@ cdef enum CommandGroup:
 cdef struct Call
 
 cdef struct Command:
-    const char* name            # lower case; of a subcommand "container|name"
-    void (*run)(Call* call) noexcept nogil      # null: see FLAG_SESSION; without that, only its subcommands do something
-    const char* since           # version of Redis
+    const char* name            # lower case; "container|name" for a subcommand
+    void (*run)(Call* call) noexcept nogil      # null for a FLAG_SESSION command, and for a container of subcommands
+    const char* since           # the version of Redis that introduced the command
     const char* summary
     uint32_t flags
     int32_t arity               # the argument count including the name; negative: the minimum
-    int32_t first_key           # 0: none
+    int32_t first_key           # the position of the first key among the arguments; 0: no keys
     int32_t last_key            # negative: counted from the end
     int32_t key_step
-    int32_t session             # for a connection command, its number in connections/types.pxd; else 0
+    int32_t session             # for a connection command, its number in connections/state/types.pxd; else 0
     CommandGroup group
 
 cdef struct Call:
     const Command* command
     const Key* arguments        # the name first
     uint32_t count
-    Store* store                # null: a read
-    const char* base            # of the state's space
+    Store* store                # null if the call is a read
+    const char* base            # the base address of the state's space
     const Root* root            # the state that is read
     uint32_t database
     int32_t protocol            # 2 or 3
     int64_t now_ms              # the group's time
     Vec[char]* reply
-    bint undecided              # for a read: it must run again as an atomic write
+    bint undecided              # a read cannot answer, and must run again as an atomic write
     bint full                   # the store has no room, or the value is too large: the call's changes must be undone
     bint lost                   # no memory for the reply
     uint64_t ticket             # identifies a call that may block; 0: it may not
-    bint blocked                # it has blocked, and nothing was replied
-    ReadLog* reads              # records the keys that it finds; null: they do not count as used
+    bint blocked                # the call has blocked, and has not replied
+    ReadLog* reads              # records the keys that the call finds; null: accesses are not recorded
     uint32_t found              # keyspace hits of a read; those of a write are counted in the store
-    uint32_t absent             # ... and misses
-    bint undone                 # it was aborted, and the reply says why: its changes must be undone
-    # A long atomic write may pause if its caller sets this, and continues with `resume_atomic_write`. Until then the
+    uint32_t absent             # keyspace misses, likewise
+    bint undone                 # the call was aborted and its changes must be undone; the reply has the reason
+    # If the caller sets `pausable`, a long atomic write may pause, and continues with `resume_atomic_write`. Until then, the
     # caller keeps the call and its reply, and evaluates nothing else in this store.
     bint pausable
-    void (*resume)(Call* call, bint give_up) noexcept nogil         # not null: it is paused
-    void* paused                # ... and what `resume` needs
-    Savepoint* before           # ... and where the store goes back to if it is given up
+    void (*resume)(Call* call, bint give_up) noexcept nogil         # not null while the call is paused
+    void* paused                # while paused: the state that `resume` needs
+    Savepoint* before           # while paused: the savepoint to roll back to if the call is aborted
     Call* paused_call                # for a command with FLAG_WHILE_PAUSED: the paused call, or null
-    Key for_user                # of a script: the user whose permissions apply (users.pxd); empty: unrestricted
-    Share share                 # of a script: the keys that it may use
+    Key for_user                # for a script: the user whose permissions apply (users.pxd); empty: unrestricted
+    Share share                 # for a script: the share of the keys that the script may use
 
 
-# ---- looking
+# ---- key lookup
 
-# Call it before a reply depends on an expiry after the logged time. A read becomes `undecided`; an atomic write logs the time.
+# Call this before a reply depends on an expiry that is later than the logged time. A read becomes `undecided`; an atomic
+# write logs the time.
 cdef void confirm_time(Call* c) noexcept nogil
 
 cdef inline bint has_expired(Call* c, int64_t expiry_ms) noexcept nogil:
@@ -108,33 +110,34 @@ cdef inline bint has_expired(Call* c, int64_t expiry_ms) noexcept nogil:
         confirm_time(c)
     return True
 
-# A live key, or null. Counts nothing. A hash may have expired fields: see commands/live_fields.pxd.
+# Returns the key's item, or null if the key is missing or has expired. Records no access, hit or miss. A hash may still have
+# expired fields: see commands/live_fields.pxd.
 cdef Item* peek_key(Call* c, Key key) noexcept nogil
-# The same, as a use of the key. In a command that only reads it counts as a hit or a miss, and a miss has the event `keymiss`.
+# Like `peek_key`, but records an access. A read-only command also counts a hit or a miss, and a miss emits `keymiss`.
 cdef Item* find_key(Call* c, Key key) noexcept nogil
-# The same, for one type. `refused`: the key has another type, and the reply says so.
+# Like `find_key`, with a type check. If the key has another type, sets `refused` and replies WRONGTYPE.
 cdef Item* find_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil
-# The same two for a key that is read, such as a source: they count in a command that writes, too.
+# Like `find_key` and `find_typed`, but a write command counts the hit or miss too. Use them for keys such as a source.
 cdef Item* read_key(Call* c, Key key) noexcept nogil
 cdef Item* read_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil
-cdef Key string_of(Call* c, const Item* item) noexcept nogil       # the bytes of a string; none for null
-cdef const char* type_name(uint32_t type) noexcept nogil           # what Redis calls a kind of values
+cdef Key string_of(Call* c, const Item* item) noexcept nogil       # the bytes of a string; empty for a null item
+cdef const char* type_name(uint32_t type) noexcept nogil           # the name that TYPE replies with
 # Copies the bytes of `keys` into `copies`, so that changes to the store do not affect them. The caller releases `copies`.
 # False without memory.
 cdef bint copy_keys(Vec[Key]* keys, Vec[char]* copies) noexcept nogil
 
-# ---- changing. False: there is no room, and the function returns at once.
+# ---- changes. Pass each change's result to `changed`. False means that the call is `full`, and the command must return.
 
 cdef bint changed(Call* c, bint done) noexcept nogil
-# Replies with the reason why a call is `full`. True if only its own result is too large, so other writes may succeed.
+# Replies with the reason why a call is `full`. Returns True if the call exceeded a size limit, so other writes may succeed.
 cdef bint reply_store_full(Call* c) noexcept nogil
 
-# ---- instants. The state and `now_ms` have the group's time, clients have the date: Unix time as the group sees it.
+# ---- time. The state and `now_ms` use the group's time. Clients use the *date*: Unix time as the group sees it.
 
 cdef int64_t date_of_time(const Call* c, int64_t time_ms) noexcept nogil
 cdef int64_t time_of_date(const Call* c, int64_t date_ms) noexcept nogil       # may be negative
 
-# ---- arguments. False: it is none, and the reply says so.
+# ---- arguments. If an argument is invalid, the `take_` functions reply with an error and return False.
 
 cdef bint is_word(Key argument, const char* word) noexcept nogil   # ignores case; `word` is in lower case
 cdef bint take_integer(Call* c, Key argument, int64_t* value) noexcept nogil
@@ -149,11 +152,12 @@ cdef void reply_ok(Call* c) noexcept nogil
 cdef void reply_simple(Call* c, const char* text) noexcept nogil
 cdef void reply_integer(Call* c, int64_t value) noexcept nogil
 cdef void reply_bulk(Call* c, Key bytes) noexcept nogil
-cdef void reply_text(Call* c, const char* text) noexcept nogil       # as bulk
-cdef void reply_float(Call* c, double value) noexcept nogil          # RESP3: a double; RESP2: bulk
-cdef void reply_number(Call* c, Key encoded) noexcept nogil          # the same for a number that is already formatted
+cdef void reply_text(Call* c, const char* text) noexcept nogil       # as a bulk string
+cdef void reply_float(Call* c, double value) noexcept nogil          # RESP3: a double; RESP2: a bulk string
+# like `reply_float`, for a number that is already formatted
+cdef void reply_number(Call* c, Key encoded) noexcept nogil
 cdef void reply_nil(Call* c) noexcept nogil
-cdef void reply_nil_array(Call* c) noexcept nogil                    # RESP2 has another nil where an array was expected
+cdef void reply_nil_array(Call* c) noexcept nogil                    # RESP2 has a separate nil for arrays
 cdef void reply_array(Call* c, uint64_t count) noexcept nogil
 cdef void reply_map(Call* c, uint64_t pairs) noexcept nogil
 # Wraps the reply from offset `begin` in an array or map, for a count that was not known in advance.
@@ -161,7 +165,7 @@ cdef void reply_array_around(Call* c, size_t begin, uint64_t count) noexcept nog
 cdef void reply_map_around(Call* c, size_t begin, uint64_t pairs) noexcept nogil
 cdef void reply_set(Call* c, uint64_t count) noexcept nogil
 cdef void reply_boolean(Call* c, bint value) noexcept nogil          # RESP2: 0 or 1
-cdef void reply_error(Call* c, const char* text) noexcept nogil      # begins with its name: "ERR ..."
+cdef void reply_error(Call* c, const char* text) noexcept nogil      # `text` begins with the error code: "ERR ..."
 cdef void reply_syntax(Call* c) noexcept nogil
 cdef void reply_wrong_arity(Call* c) noexcept nogil
 cdef void reply_wrong_type(Call* c) noexcept nogil
@@ -169,4 +173,5 @@ cdef void reply_not_an_integer(Call* c) noexcept nogil
 
 # Format a number as Redis does, in at most 32 and 64 characters. Each returns the length.
 cdef uint32_t encode_integer(int64_t value, char* into) noexcept nogil
-cdef uint32_t encode_float(double value, char* into) noexcept nogil    # shortest that reads back the same (%.17g of Redis 7)
+# %.17g as in Redis 7, which parses back to the same value
+cdef uint32_t encode_float(double value, char* into) noexcept nogil

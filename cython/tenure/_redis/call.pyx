@@ -31,7 +31,7 @@ cdef extern from *:
     #include <cstdlib>
     #include <cstring>
     static inline bool read_double(const char* text, std::size_t size, double* value) {
-        char copy[512];  // no number that is meant as one is spelled longer
+        char copy[512];  // longer text is not a plausible number
         char* end;
         if (size == 0 || size >= sizeof(copy) || std::isspace(static_cast<unsigned char>(text[0]))) return false;
         std::memcpy(copy, text, size);
@@ -44,7 +44,7 @@ cdef extern from *:
     bint read_double(const char* text, size_t size, double* value) noexcept nogil
 
 
-# ------------------------------------------------------------------------------------------------------------ looking
+# --------------------------------------------------------------------------------------------------------- key lookup
 
 cdef void confirm_time(Call* c) noexcept nogil:
     if c.store == NULL:
@@ -63,7 +63,8 @@ cdef Item* peek_key(Call* c, Key key) noexcept nogil:
             return NULL
     elif item.type != TYPE_HASH or not has_only_expired_fields(c.base, c.root, c.database, item, c.now_ms):
         return item
-    # A hash without live fields is always removed: Python's reads know nothing of fields, and must find it gone too.
+    # A hash whose fields have all expired is always removed. Python's reads ignore the TTLs of fields, and must find the key
+    # gone too.
     if c.store == NULL:
         c.undecided = True
     else:
@@ -86,12 +87,12 @@ cdef Item* read_key(Call* c, Key key) noexcept nogil:
         c.store.keys_found += 1
     else:
         c.store.keys_absent += 1
-        put_event(&c.store.head, NOTIFY_MISS, b"keymiss", c.database, key)     # without room for it, the read still works
+        put_event(&c.store.head, NOTIFY_MISS, b"keymiss", c.database, key)     # the read works even if the event is dropped
     return item
 
 
 cdef inline void note_lookup(Store* s, uint32_t hash) noexcept nogil:
-    """A command may find a key again that it has just written, which was its use."""
+    """Record an access to a key, unless the command has just written the key: that write already counted as the access."""
     if not (s.head.begun and s.uses.written == hash and s.uses.written_version == s.versions.head.version):
         uses_look_up(&s.uses, s.reads, hash)
 

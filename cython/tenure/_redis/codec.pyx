@@ -12,11 +12,11 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from tenure._redis.request cimport request_size, request_write
 from tenure._store.tree.node cimport Key
 
-import tenure._redis.commands.every  # no-cython-lint: every command is in the table then
+import tenure._redis.commands.every  # no-cython-lint: the import fills the command table
 
 cdef enum:
     FEW = 8
-    DEEPEST = 64                # arrays in arrays
+    DEEPEST = 64                # the maximum nesting depth of a reply
 
 
 class ReplyError(Exception):
@@ -24,7 +24,7 @@ class ReplyError(Exception):
 
 
 def encode(arguments, uint32_t database=0, int32_t protocol=3) -> bytes:
-    """A command, its name first, as a request. All arguments are bytes."""
+    """Encode a command as a request. `arguments` begins with the command's name, and all of them are bytes."""
     cdef list words = list(arguments)
     cdef uint32_t count = <uint32_t>len(words), i
     cdef Key few[FEW]
@@ -37,7 +37,7 @@ def encode(arguments, uint32_t database=0, int32_t protocol=3) -> bytes:
     try:
         for i in range(count):
             word = <bytes?>words[i]
-            keys[i].bytes = word     # `words` keeps it alive
+            keys[i].bytes = word     # `words` keeps the bytes alive
             keys[i].size = <uint32_t>len(word)
             if <size_t>keys[i].size != <size_t>len(word):
                 raise OverflowError("an argument is longer than 32 bits can say")

@@ -19,7 +19,7 @@ cdef enum:
 # ------------------------------------------------------------------------------------------------------------- checks
 
 cdef void show(Vec[char]* text, const char* bytes, size_t size=SHOWN_BYTES) noexcept nogil:
-    """Up to the first zero byte."""
+    """Append `bytes` to `text`, up to the first zero byte and at most SHOWN_BYTES."""
     cdef size_t i = 0
     while i < min(size, <size_t>SHOWN_BYTES) and bytes[i] != 0:
         i += 1
@@ -91,7 +91,10 @@ cdef bint execute_read(Call* c, const char* base, const Root* root, int64_t now_
 
 
 cdef void end_atomic_write(Call* c, size_t before, const Savepoint* savepoint) noexcept nogil:
-    """`savepoint`: null when one change that finds no room leaves nothing behind."""
+    """Publish the command's events, or undo the command if it failed.
+
+    `savepoint` is null for a command with a single change, because a failed change leaves nothing to undo.
+    """
     if c.store.head.changed.size and not c.undone:
         announce_command(c)
     if savepoint != NULL and (c.full or c.undone):
@@ -111,7 +114,7 @@ cdef bint keep_savepoint(Call* c, const Savepoint* savepoint) noexcept nogil:
 cdef void execute_atomic_write(Call* c, Store* store, int64_t now_ms) noexcept nogil:
     cdef size_t before = c.reply.size
     cdef Savepoint savepoint
-    cdef bint many = (c.command.flags & FLAG_MANY) != 0 or store.head.event_flags != 0      # an event needs room, too
+    cdef bint many = (c.command.flags & FLAG_MANY) != 0 or store.head.event_flags != 0      # an event is a change too
     c.store = store
     c.base = store.versions.base
     c.root = &store.versions.head

@@ -6,11 +6,11 @@ from tenure._redis.call cimport Command
 from tenure._store.tree.node cimport Key
 
 cdef struct KeyPositions:
-    # `first`, `first + step`, ... below `end`, and one more.
+    # The keys are the arguments at `first`, `first + step`, ... below `end`, and the argument at `besides`.
     uint32_t first
     uint32_t end
     uint32_t step
-    uint32_t besides            # 0: none
+    uint32_t besides            # the position of one more key, such as a destination; 0: none
 
 # Finds the keys of a request with a valid argument count. A request that the command would refuse has none.
 cdef KeyPositions keys_of(const Command* command, const Key* arguments, uint32_t count) noexcept nogil

@@ -31,7 +31,7 @@ cdef uint32_t streams_at(const Key* arguments, uint32_t count) noexcept nogil:
 
 
 cdef uint32_t stored_at(const Key* arguments, uint32_t count, uint32_t i) noexcept nogil:
-    """What SORT and GEORADIUS store into; their options begin at `i`."""
+    """The position of the destination key of SORT or GEORADIUS, or 0 if there is none. The options begin at `i`."""
     cdef uint32_t found = 0
     while i < count:
         if (is_word(arguments[i], b"store") or is_word(arguments[i], b"storedist")) and i + 1 < count:
@@ -47,7 +47,7 @@ cdef uint32_t stored_at(const Key* arguments, uint32_t count, uint32_t i) noexce
 
 
 cdef uint32_t migrated_at(const Key* arguments, uint32_t count) noexcept nogil:
-    """Where MIGRATE's list of keys begins; 0: it has none."""
+    """The position of the first key after MIGRATE's KEYS option, or 0 without that option."""
     cdef uint32_t i = 6
     while i < count and not is_word(arguments[i], b"keys"):
         i += 3 if is_word(arguments[i], b"auth2") else 2 if is_word(arguments[i], b"auth") else 1

@@ -15,7 +15,7 @@ from tenure._store.tree.node cimport Key
 cdef enum:
     OTHER_NAMES = 34
 
-cdef const char* other_names[2 * OTHER_NAMES]       # pairs of a command and its event, where they differ; "": it has none
+cdef const char* other_names[2 * OTHER_NAMES]       # (command, event) pairs whose names differ; "" means no event
 other_names[:] = [
     b"setex", b"set", b"psetex", b"set", b"setnx", b"set", b"getset", b"set", b"mset", b"set", b"msetnx", b"set",
     b"bitop", b"set", b"incr", b"incrby", b"decr", b"incrby", b"decrby", b"incrby", b"bitfield", b"setbit",

@@ -1,7 +1,6 @@
 """Which keys and commands one group of a larger store accepts. Any thread.
 
-The slots are those of Redis Cluster, and each group owns an equal run of them. A store with one group calls none of this,
-except `row_in`.
+The slots are those of Redis Cluster, and each group owns an equal range of them. A store with one group calls only `row_in`.
 """
 
 from libc.stdint cimport int32_t, uint32_t
@@ -19,14 +18,14 @@ cdef inline uint32_t group_of_slot(Share share, int32_t slot) noexcept nogil:
     return <uint32_t>slot * share.count // <uint32_t>SLOTS
 
 cdef int32_t slot_of(Key key) noexcept nogil
-# The row of the table as this store presents it. With groups, some rows differ; those are written to `copy`.
+# Returns the command's table row as this store reports it. With several groups, some rows differ, and are built in `copy`.
 cdef const Command* row_in(Share share, const Command* command, Command* copy) noexcept nogil
 
-# The requests below have a valid number of arguments.
+# The functions below require a request with a valid number of arguments.
 
 # The slot of a request's keys or shard channels; NO_SLOT or MANY_SLOTS if there is not exactly one.
 cdef int32_t slot_of_request(Share share, const Command* command, const Key* arguments, uint32_t count) noexcept nogil
-# The error for a request that cannot work with several groups; null: it can.
+# Returns the error for a request that cannot work with several groups, or null.
 cdef const char* refusal_with_groups(const Command* command, const Key* arguments, uint32_t count) noexcept nogil
-# The same for a script's call, which may use any key of its group.
+# Like `refusal_with_groups`, for a command that a script calls. A script may use any key of its own group.
 cdef const char* refusal_in_script(Share share, const Command* command, const Key* arguments, uint32_t count) noexcept nogil

@@ -22,7 +22,7 @@ cdef extern from "<algorithm>" namespace "std" nogil:
 
 cdef enum:
     FEW = 256
-    SPARSE = 32                 # candidates for each result, from which on a pass over all of them costs more than sorting
+    SPARSE = 32                 # with more candidates per result than this, sorting is cheaper than a pass over all candidates
 
 
 cdef uint64_t random_below(uint64_t bound) noexcept nogil:
@@ -48,7 +48,7 @@ cdef void choose_few(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept no
 
 
 cdef void choose_sparse(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept nogil:
-    """Draws again in place of the repeated ones, which are rare."""
+    """Draw all numbers independently, and draw again to replace duplicates, which are rare."""
     cdef uint64_t taken = 0, i
     while taken < wanted:
         for i in range(taken, wanted):

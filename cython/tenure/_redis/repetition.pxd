@@ -1,8 +1,8 @@
-"""How a Redis command is repeated at the leader, so that each copy means what the first one meant. Any thread."""
+"""How a Redis command is sent to the leader again, so that a retry means the same as the first attempt. Any thread."""
 
 from libc.stdint cimport uint32_t
 
-from tenure._host.repetition cimport Envelope
+from tenure._host.requests.repetition cimport Envelope
 from tenure._redis.call cimport Command
 
 # The SubmitFlags and the envelope of a command for the forwarder. `blocks`: see `asks_to_wait`.

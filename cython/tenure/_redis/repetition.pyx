@@ -1,6 +1,6 @@
-"""Tells the forwarder how to repeat a Redis command, and shortens the timeout of a blocking one that is sent again.
+"""Tells the forwarder how to retry a Redis command, and shortens the timeout of a blocking command that is sent again.
 
-The command's own argument is rewritten, so leaders of every release understand it.
+The timeout is rewritten in the command's own argument, so leaders of every release understand it.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -8,7 +8,7 @@ from libc.stdio cimport snprintf
 
 from tenure._core.blob cimport Blob, blob_begin, blob_finish, blob_release, blob_retain
 from tenure._core.vec cimport Vec
-from tenure._host.repetition cimport NUMBERED, ONCE, REPEATABLE
+from tenure._host.requests.repetition cimport NUMBERED, ONCE, REPEATABLE
 from tenure._redis.call cimport FLAG_DEDUPLICATED, is_word, parse_float, parse_integer
 from tenure._redis.commands.own_clients cimport call_envelope
 from tenure._store.locks cimport lock_shortened
@@ -19,7 +19,7 @@ cdef enum:
     TIMEOUT_BYTES = 32
 
 cdef struct Argument:
-    const char* begin           # of its size in the request; null: there is no such argument
+    const char* begin           # the argument's length prefix in the request; null: there is no such argument
     Key value
 
 
@@ -56,7 +56,7 @@ cdef Blob* with_fewer_seconds(Blob* command, Argument timeout, uint64_t waited_m
     if timeout.begin == NULL or not parse_float(timeout.value, &seconds) or not 0 < seconds < 1e15:
         return blob_retain(command)
     left = left_ms(<int64_t>(seconds * 1000), waited_ms)
-    # The last digit keeps the leader's conversion from losing a millisecond.
+    # The final digit 5 adds half a millisecond, so the leader's truncation to milliseconds does not lose one.
     return replaced(command, timeout, Key(&text[0], snprintf(text, sizeof(text), b"%lld.%03lld5", left // 1000, left % 1000)))
 
 

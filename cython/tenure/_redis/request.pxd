@@ -1,15 +1,15 @@
-"""Requests in Redis's language: commands on their way to the leader, and their outcome there.
+"""The format in which Redis commands are sent to the leader, and the leader's answers.
 
     request        language u8 = 1, protocol u8, command
     transaction    language u8 = 1, protocol u8 + 0x80, then numbers (_store/tree/codec.pxd): how many watched keys, how many
     parts
-                   watched    database, key, version: that of its last change; 0: there was none
+                   watched    database, key, version of the key's last change (0: the key does not exist)
                    part       0, a reply that is known already; or 1, command
     watch          language u8 = 1, 0x40, command, whose arguments are keys
     command        database, how many arguments, each with its size in front
 
-The answer is the reply, as it goes to the client: of a transaction an array, or nil when a watched key has changed. That of a
-watch is the keys as `watched`.
+The answer is the RESP reply for the client. A transaction's answer is an array, or nil if a watched key has changed. A
+watch's answer is its keys, each encoded as `watched`.
 """
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
@@ -18,15 +18,16 @@ from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
 from tenure._store.tree.node cimport Key
 
-# Null without memory.
+# Encodes a command as a request. Returns null without memory.
 cdef Blob* request_new(int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
-# The same in two steps, for a caller that has its own memory. False: the request does not have `size` bytes.
+# `request_new` in two steps, for a caller with its own buffer. `request_write` returns False if `size` is not the request's
+# size.
 cdef uint64_t request_size(uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
 cdef bint request_write(
     char* into, size_t size, int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
 cdef Blob* watch_new(uint32_t database, const Key* keys, uint32_t count) noexcept nogil
 
-# The pieces of a transaction, by appending. False without memory.
+# These append a watched key or a part to a transaction's buffer. They return False without memory.
 cdef bint put_watched(Vec[char]* out, uint32_t database, Key key, uint64_t version) noexcept nogil
 cdef bint put_reply_part(Vec[char]* out, const char* reply, size_t size) noexcept nogil
 cdef bint put_command_part(Vec[char]* out, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil

@@ -31,8 +31,8 @@ cdef enum:
     IS_WATCH = 0x40
     PART_REPLY = 0
     PART_COMMAND = 1
-    MAX_ANSWER = 32 << 20      # bytes, or the largest value
-    ANSWER_HEAD = 1 << 16       # ... plus its framing in a reply or a dump
+    MAX_ANSWER = 32 << 20      # the limit of a reply in bytes, unless the largest allowed value is larger
+    ANSWER_HEAD = 1 << 16       # added to that limit for the framing of a reply or a dump
 
 cdef const char* ABORTED
 ABORTED = b"EXECABORT Transaction discarded because of: "
@@ -131,7 +131,7 @@ cdef Blob* transaction_new(
 
 cdef struct Arguments:
     Key few[FEW_ARGUMENTS]
-    Key* all                    # `few`, or memory of its own
+    Key* all                    # points to `few`, or to an allocated array
     uint32_t count
 
 cdef struct Running:
@@ -140,9 +140,9 @@ cdef struct Running:
     Arguments arguments         # of the current command
     bint is_transaction
     Reader r                    # for a transaction: the remaining parts
-    uint64_t left               # ... and their count
-    Savepoint before            # ... the savepoint of the whole transaction
-    size_t write_begins_at              # ... in the entry
+    uint64_t left               # for a transaction: the number of remaining parts
+    Savepoint before            # for a transaction: the savepoint before its first command
+    size_t write_begins_at              # for a transaction: the offset at which its effects begin in the log entry
 
 
 cdef int take_command(Reader* r, Arguments* into, uint32_t* database) noexcept nogil:
@@ -170,7 +170,10 @@ cdef bint is_mark(Key word) noexcept nogil:
 
 
 cdef bint forbidden(Call* c, const char* base, const Root* root) noexcept nogil:
-    """Check the user's current permissions here, whatever the client's member knew of them."""
+    """Whether the user may not run the command; if so, reply with the error.
+
+    The leader checks the current permissions, because those on the client's member may be out of date.
+    """
     cdef char text[REFUSAL_BYTES]
     cdef Refusal why = REFUSED_COMMAND
     cdef uint64_t version
@@ -188,7 +191,7 @@ cdef bint forbidden(Call* c, const char* base, const Root* root) noexcept nogil:
 
 
 cdef const Command* take_words(Call* c, const char* base, const Root* root, Arguments* a) noexcept nogil:
-    """Find the command; null: the reply has the error. After a prefix `tenure.as USER`, it runs as that user."""
+    """Find the command, or reply with an error and return null. The prefix `tenure.as USER` runs it as that user."""
     cdef uint32_t skipped = 2 if a.count > 2 and is_mark(a.all[0]) else 0
     c.for_user = a.all[1] if skipped else a.all[0]
     c.for_user.size = c.for_user.size if skipped else 0
@@ -206,7 +209,7 @@ cdef void arguments_release(Arguments* arguments) noexcept nogil:
 
 
 cdef bint keep_running(Store* store, const Running* running) noexcept nogil:
-    """For `resume_request`. False without memory: its command was given up."""
+    """Save the paused request for `resume_request`. Without memory, abort its command and return False."""
     cdef Running* kept = <Running*>malloc(sizeof(Running))
     if kept == NULL:
         resume_atomic_write(<Call*>&running.c, True)
@@ -259,7 +262,7 @@ cdef int evaluate_command(
 # ------------------------------------------------------------------------------------------------ ... a transaction
 
 cdef uint64_t watched_version(Store* store, uint32_t database, Key key, bint* ok) noexcept nogil:
-    """A number that changes with the key, and when one of its fields expires. `ok`: as of `store_key`."""
+    """A number that changes when the key changes or one of its fields expires. `store_key` sets `ok`."""
     cdef const Item* item = store_key(store, database, key, ok)
     if item == NULL:
         return 0
@@ -270,7 +273,7 @@ cdef uint64_t watched_version(Store* store, uint32_t database, Key key, bint* ok
 
 
 cdef int unchanged(Store* store, Reader* r, uint64_t count, bint* same) noexcept nogil:
-    """Whether the watched keys are what they were."""
+    """Set `same` to whether no watched key has changed. Returns an EVALUATION_ code."""
     cdef uint64_t database, version
     cdef bint fits
     cdef Key key
@@ -286,7 +289,7 @@ cdef int unchanged(Store* store, Reader* r, uint64_t count, bint* same) noexcept
 
 
 cdef int execute_part(Running* t) noexcept nogil:
-    """Run one command, which can be undone without the earlier ones."""
+    """Run one command of a transaction. The command can be undone without undoing the earlier ones."""
     cdef Call* c = &t.c
     cdef bint lost = c.lost
     cdef int code = take_command(&t.r, &t.arguments, &c.database)
@@ -335,8 +338,10 @@ cdef int end_transaction(Running* t, int code) noexcept nogil:
 
 
 cdef int evaluate_transaction(Store* store, Reader* r, int32_t protocol, int64_t now_ms, Vec[char]* answer) noexcept nogil:
-    """A reader sees all of it or nothing, since its commands are in one entry. A command that fails leaves the others as
-    they are, as with Redis."""
+    """Run a transaction. Its commands share one log entry, so a reader sees all of their changes or none.
+
+    As in Redis, a command that replies with an error does not undo the others.
+    """
     cdef uint64_t watched = take_number(r), count = take_number(r)
     cdef Running t
     cdef Call* c = &t.c
@@ -364,7 +369,7 @@ cdef int evaluate_transaction(Store* store, Reader* r, int32_t protocol, int64_t
 
 
 cdef int that_travels(const Store* store, int code, Vec[char]* answer) noexcept nogil:
-    """Check the size: a follower's client gets its reply in one message."""
+    """Replace an oversized reply with an error, because a reply must reach a follower in one message."""
     cdef const char* refusal = b"-ERR the command was executed, but its reply is too large: ask for less at once\r\n"
     if code == EVALUATION_DONE and answer.size > max(<uint64_t>MAX_ANSWER, store.head.max_value_size) + ANSWER_HEAD:
         answer.clear()
@@ -386,7 +391,7 @@ cdef int resume_request(Store* store, Vec[char]* answer, bint give_up) noexcept 
     if running.is_transaction:
         c.lost = c.lost or lost
         arguments_release(&running.arguments)
-        code = <int>EVALUATION_NO_MEMORY if give_up else execute_parts(running)     # the reason is not used
+        code = <int>EVALUATION_NO_MEMORY if give_up else execute_parts(running)     # any failure code will do
         if code == EVALUATION_PAUSED:
             return code
         code = end_transaction(running, code)
@@ -450,7 +455,7 @@ cdef int tell_versions(Store* store, Reader* r, int64_t now_ms, Vec[char]* answe
         key = take_bytes(r)
         if r.bad or database >= OWN_DATABASE:
             return EVALUATION_MALFORMED
-        collect_fields_of(store, <uint32_t>database, key)       # their later removal would abort the transaction
+        collect_fields_of(store, <uint32_t>database, key)       # or their later removal would abort EXEC
         version = watched_version(store, <uint32_t>database, key, &fits)
         if not fits or not put_watched(answer, <uint32_t>database, key, version):
             return EVALUATION_NO_MEMORY

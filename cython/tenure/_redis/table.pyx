@@ -110,7 +110,7 @@ cdef inline uint32_t put_lower(char* into, uint32_t at, Key word) noexcept nogil
 cdef inline const Command* exactly(const char* name, uint32_t size) noexcept nogil:
     cdef uint32_t at
     if strlen(name) != size:
-        return NULL             # a zero byte inside: no command has one
+        return NULL             # no command's name contains a zero byte
     at = slots[slot_of(name)]
     return &table.data[at - 1] if at else NULL
 

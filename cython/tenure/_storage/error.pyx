@@ -50,7 +50,7 @@ cdef object storage_exception(const StorageError* error):
             f"{path} belongs to another cluster, or to another member of this one: compare the name and the id",
             path=path, found="another", expected="this one")
     if error.code == STORAGE_LOCKED:
-        return locked_by(holder_of(path), path)
+        return locked_by(locking_pid(path), path)
     if error.code == STORAGE_MEMORY:
         return MemoryError(f"no memory for the log of {path}")
     if error.code == STORAGE_BAD_DIRECTORY:
@@ -107,7 +107,7 @@ cdef object name_of(pid):
         return ""
 
 
-cdef object holder_of(path):
+cdef object locking_pid(path):
     try:
         with open(path, "rb") as lock:
             return int(lock.read(20))

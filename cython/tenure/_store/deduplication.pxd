@@ -18,7 +18,7 @@ mark read the same number.
 
 The requests of one connection have an order. A retry that is evaluated after a later request of its connection would see
 that request's effect: a pipeline's LRANGE would miss the list that its DEL has removed. So the numbers of such requests
-name their connection (`number_in_line`), and a repetition that was overtaken is refused. The answer to the first attempt is
+name their connection (`number_in_lane`), and a repetition that was overtaken is refused. The answer to the first attempt is
 lost, and its outcome unknown. Numbers without a connection have no order among each other.
 
 Two processes may come to share a session, as clones of one process. Both then give the same number to different requests.
@@ -43,7 +43,7 @@ from tenure._core.vec cimport Vec
 from tenure._store.tree.codec cimport Reader, put_number, reader_of, take_number
 
 cdef enum:
-    LINE_BITS = 16
+    LANE_BITS = 16
     DIGEST_BITS = 24
     HEAD_NAME = 3               # the first byte of a request, which names its format: LANGUAGE_DEDUPLICATED (machine.pxd)
     HEAD_BYTES = 9              # the size of a header's fixed part: the language byte and the session
@@ -53,14 +53,14 @@ cdef enum:
     # that keeps running while its machine is suspended.
     REPEATED_MS = 43200000
 
-cdef inline uint64_t number_in_line(uint64_t number, uint64_t line) noexcept nogil:
-    """Combine a request's number with its *line*, the id of a connection whose requests are ordered.
+cdef inline uint64_t number_in_lane(uint64_t number, uint64_t lane) noexcept nogil:
+    """Combine a request's number with its *lane*, the id of a connection whose requests are ordered.
 
-    The result has the line in bits 0-15, and the number from bit 16 on. Bit 62 is set to mark this form; a plain
-    request counter never reaches that bit. A session has about 65,000 lines. If connections share a line, more of
+    The result has the lane in bits 0-15, and the number from bit 16 on. Bit 62 is set to mark this form; a plain
+    request counter never reaches that bit. A session has about 65,000 lanes. If connections share a lane, more of
     their retries are refused and end with an unknown outcome, but no outcome is wrong.
     """
-    return <uint64_t>1 << 62 | number << LINE_BITS | (line & ((1 << LINE_BITS) - 1))
+    return <uint64_t>1 << 62 | number << LANE_BITS | (lane & ((1 << LANE_BITS) - 1))
 
 
 cdef inline uint64_t number_for_client(uint64_t number, uint64_t digest) noexcept nogil:

@@ -2,7 +2,7 @@
 
 A *language* is a request format (machine.pxd). A numbered request wraps an *inner* request of another language. A *session*
 is one client's id, and `below` is the number below which that client has all outcomes. A *repetition* is a resent copy of a
-request, and a *line* is a connection whose requests are ordered. `deduplication.pxd` has the rules and the formats.
+request, and a *lane* is a connection whose requests are ordered. `deduplication.pxd` has the rules and the formats.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
@@ -34,9 +34,9 @@ cdef enum:
     DROPPED = 16
     # The longest answer that is stored for a request that changed nothing. A longer one is not worth logging.
     MAX_UNCHANGED_BYTES = 4096
-    # The longest answer that is stored for a write of an ordered connection (`number_in_line`). The limit is needed
+    # The longest answer that is stored for a write of an ordered connection (`number_in_lane`). The limit is needed
     # because a pipeline may have thousands of answers stored at once.
-    MAX_IN_LINE_BYTES = 1 << 20
+    MAX_IN_LANE_BYTES = 1 << 20
     # The size limit of a log entry exceeds that of a value by a margin. A stored answer may use half of that margin,
     # but at most this many bytes.
     RESERVE_BYTES = 1 << 15
@@ -120,7 +120,7 @@ cdef uint64_t finished_below(const Store* s, Key key, uint64_t* highest) noexcep
 
 
 cdef bint was_overtaken(const Store* s, Key key, uint64_t number) noexcept nogil:
-    """Whether a later request of the same line (connection) has a stored answer.
+    """Whether a later request of the same lane (connection) has a stored answer.
 
     No such answer can have been dropped yet: an answer is kept at least until the client has the outcomes of all lower
     numbers, and the client still lacks that of request `number`.
@@ -136,7 +136,7 @@ cdef bint was_overtaken(const Store* s, Key key, uint64_t number) noexcept nogil
         kept = number_in(one.key)
         if kept <= number:
             return False
-        if (kept ^ number) & ((1 << LINE_BITS) - 1) == 0:
+        if (kept ^ number) & ((1 << LANE_BITS) - 1) == 0:
             return True
         walk_back(&w)
     return False
@@ -203,7 +203,7 @@ cdef bint is_worth_keeping(const Store* s, uint64_t number, size_t size, bint ch
         return False                            # with this answer, the request's log entry could exceed the size limit
     if not changed:
         return size <= MAX_UNCHANGED_BYTES
-    return size <= MAX_IN_LINE_BYTES or number >> 62 != 1
+    return size <= MAX_IN_LANE_BYTES or number >> 62 != 1
 
 
 cdef int end_request(Store* s, Deduplication* o, int code, Vec[char]* answer, bint is_final) noexcept nogil:
@@ -291,7 +291,7 @@ cdef bint answer_while_paused(Store* s, const char* request, uint32_t size, Vec[
 
 cdef int resume_deduplicated(Store* s, Vec[char]* answer, bint give_up) noexcept nogil:
     s.paused_language = s.dedup.paused_language
-    # With `give_up`, the request is aborted, so its answer must not be stored as final: the host (_host/evaluator.pyx)
+    # With `give_up`, the request is aborted, so its answer must not be stored as final: the host (_host/requests/evaluator.pyx)
     # may evaluate that request again.
     return end_request(s, &s.dedup, resume_in(s, answer, give_up), answer, s.dedup.repeated and not give_up)
 
@@ -311,9 +311,9 @@ def encode_for_client(uint64_t session, uint64_t number, uint64_t below, bytes r
     return encode(session, number_for_client(number, digest), number_for_client(below, 0), request)
 
 
-def in_line(uint64_t number, uint64_t line) -> int:
-    """Combine a request's number with its line, the connection whose requests are ordered; see `number_in_line`."""
-    return number_in_line(number, line)
+def in_lane(uint64_t number, uint64_t lane) -> int:
+    """Combine a request's number with its lane, the connection whose requests are ordered; see `number_in_lane`."""
+    return number_in_lane(number, lane)
 
 
 cdef Language language

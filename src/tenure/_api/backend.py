@@ -92,6 +92,15 @@ class Backend(ABC):
         """A new `Monitor` for this backend's status and metrics. Keeping one would form a reference cycle."""
         return Monitor(self)
 
+    @property
+    def data_scope(self) -> tuple[str, ...]:
+        """Where the data is, from the general to the specific, as far as that is certain. It never waits.
+
+        Two backends may show the same data if the scope of one begins with that of the other. An address proves
+        nothing, so a connection has the empty scope.
+        """
+        return ()
+
     @abstractmethod
     def check(self) -> None:
         """Raise `Closed` if the store was closed."""

@@ -94,8 +94,8 @@ class LiveMember:
         """The applied index, and the hash of the state at it once the cluster is quiet."""
         return self.engine.status().applied_index, self.machine.state_hash
 
-    def lease_rounds(self, rounds: int, count: int) -> list[float]:
-        """Median nanoseconds of `try_lease_read`, `lease_read`, `kv.get`, the same in C, and `time.monotonic_ns`."""
+    def lease_rounds(self, rounds: int, count: int) -> list[tuple[float, ...]]:
+        """Each round's nanoseconds: of `try_lease_read`, `lease_read`, `kv.get`, the same in C, and the clock."""
         coordinator, store = self.coordinator, self.coordinator.kv
         store.set(b"flag", b"on")
         get = timeit.Timer("get(b'flag')", globals={"get": store.get})  # a `partial` would add its own cost
@@ -109,7 +109,7 @@ class LiveMember:
         found = [[candidate() for candidate in candidates] for _ in range(rounds)]
         if self.engine.try_lease_read() is None:
             raise RuntimeError("the lease lapsed while it was measured")
-        return [median(each) for each in zip(*found, strict=True)]
+        return list(zip(*found, strict=True))
 
     def follower_gets(self, count: int) -> tuple[array[int], float]:
         """Nanoseconds of each of `count` plain reads, and of a read with `max_age`."""

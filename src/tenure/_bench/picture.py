@@ -7,6 +7,7 @@ and below it the percentiles up to the slowest call. The skeleton, where there i
 from __future__ import annotations
 
 import html
+import itertools
 import json
 import math
 import platform
@@ -23,12 +24,15 @@ if TYPE_CHECKING:
 
 __all__ = [
     "BARE_COLOUR",
-    "COLOURS",
     "GRID",
     "INK",
+    "LEASE",
     "MUTED",
+    "READ_INDEX",
+    "WRITE",
     "MissingMatplotlib",
     "label_decades",
+    "marks",
     "new_figure",
     "spoken",
     "tidy",
@@ -36,7 +40,9 @@ __all__ = [
     "write_png",
 ]
 
-COLOURS = ("#0f766e", "#4f46e5", "#c2410c", "#a21caf", "#0369a1", "#4d7c0f")
+LEASE, READ_INDEX, WRITE = "#0f766e", "#c2410c", "#4f46e5"  # in every plot
+COLOUR_OF = {"lease read": LEASE, "get, leader": LEASE, "ReadIndex": READ_INDEX, "durable write": WRITE}
+OTHER_COLOURS = ("#a21caf", "#0369a1", "#4d7c0f")
 BARE_COLOUR = "#94a3b8"
 INK, MUTED, GRID = "#0f172a", "#64748b", "#e2e8f0"
 MARKS = (("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999))
@@ -97,6 +103,12 @@ def marks(nanoseconds: Iterable[int]) -> list[tuple[str, float]]:
     return [(name, percentile(ordered, fraction)) for name, fraction in MARKS]
 
 
+def coloured(shapes: Sequence[Shape]) -> list[tuple[Shape, str]]:
+    """Each shape with its colour, which does not depend on its position for the calls in `COLOUR_OF`."""
+    others = itertools.cycle(OTHER_COLOURS)
+    return [(shape, COLOUR_OF.get(shape.name) or next(others)) for shape in shapes]
+
+
 def subtitle() -> str:
     """Where it was measured."""
     return f"three members on one machine, real fdatasync, one caller · {platform.system()} {platform.machine()}"
@@ -152,7 +164,7 @@ def tidy(axes: Any) -> None:
 
 def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, caption: str) -> None:
     axes.set_xscale("log")
-    for row, (shape, colour) in enumerate(zip(reversed(shapes), reversed(COLOURS[: len(shapes)]), strict=True)):
+    for row, (shape, colour) in enumerate(reversed(coloured(shapes))):
         points = density(shape.nanoseconds, low, high)
         x = [10**at for at, _ in points]
         top = [row + 0.66 * height for _, height in points]
@@ -194,7 +206,7 @@ def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, capt
 def draw_tails(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> None:
     most = 0.0
     labels: list[tuple[float, float]] = []  # where they are, both in powers of ten
-    for shape, colour in zip(shapes, COLOURS, strict=False):
+    for shape, colour in coloured(shapes):
         for values, style, width, ink, name in (
             (shape.bare, (0, (4, 2)), 1.2, BARE_COLOUR, None),
             (shape.nanoseconds, "-", 2.0, colour, shape.name),
@@ -247,7 +259,7 @@ def write_html(shapes: Sequence[Shape], findings: Sequence[Finding], path: Path,
                 "tail": [[round(-math.log10(1 - f), 4), v] for f, v in tail(values)],
                 "marks": marks(values),
             }
-            for row, (shape, own) in enumerate(zip(shapes, COLOURS, strict=False))
+            for row, (shape, own) in enumerate(coloured(shapes))
             for name, colour, is_bare, values in (
                 (f"{shape.name}: skeleton", BARE_COLOUR, True, shape.bare),
                 (shape.name, own, False, shape.nanoseconds),

@@ -118,25 +118,14 @@ def name_of(server: str) -> str:
 
 
 @contextmanager
-def stand_alone(directory: Path) -> Iterator[Server]:
-    """A server that keeps everything in memory and nothing on disk, on a port of loopback."""
+def stand_alone(directory: Path, *, syncs: bool = False) -> Iterator[Server]:
+    """A server on a port of loopback. It keeps nothing on disk, or with `syncs` syncs each write before it answers."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = int(free.getsockname()[1])
     server = program("server")
     assert server is not None
-    command = [
-        server,
-        "--bind",
-        "127.0.0.1",
-        "--port",
-        str(port),
-        "--save",
-        "",
-        "--appendonly",
-        "no",
-        "--dir",
-        str(directory),
-    ]
+    command = [server, "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--dir", str(directory)]
+    command += ["--appendonly", "yes", "--appendfsync", "always"] if syncs else ["--appendonly", "no"]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
         deadline = time.monotonic() + START_LIMIT_S

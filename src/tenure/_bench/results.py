@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from statistics import median
 from typing import TYPE_CHECKING, Any
+
+from tenure._bench.timing import median_round
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -71,9 +72,7 @@ class Finding:
 
     @property
     def ratio(self) -> float | None:
-        """The value as a multiple of its reference: the median of the turns, where both took turns."""
-        if self.turns:
-            return median(self.turns)
+        """The value as a multiple of its reference."""
         return self.value / self.reference if self.reference else None
 
     @property
@@ -115,22 +114,24 @@ def found_in_turns(
     *,
     goal: Goal | None = None,
     floor: Goal | None = None,
+    samples: Summary | None = None,
+    reference_samples: Summary | None = None,
     note: str | None = None,
 ) -> Finding:
-    """A finding from turns: (value, reference) of each.
-
-    A machine that slows down slows both sides of a turn down, so the ratio is the median of the turns' own.
-    """
+    """A finding from turns: (value, reference) of each. It shows the turn with the median ratio."""
+    value, reference = median_round(turns)
     return Finding(
         name,
-        median(value for value, _ in turns),
+        value,
         unit,
-        reference=median(reference for _, reference in turns),
+        reference=reference,
         reference_name=reference_name,
         goal=goal,
         floor=floor,
+        samples=samples,
+        reference_samples=reference_samples,
         note=note,
-        turns=tuple(value / reference for value, reference in turns),
+        turns=tuple(own / other for own, other in turns),
     )
 
 
@@ -147,7 +148,7 @@ def explanations(findings: Sequence[Finding]) -> dict[str, str]:
     """The meaning of each term that a table of these findings uses."""
     text = " ".join(f"{finding.name} {finding.reference_name}" for finding in findings)
     used = {term: meaning for term, meaning in TERMS.items() if term in text}
-    return {"ratio": "the value divided by its reference, which was measured in turn with it", **used}
+    return {"ratio": "the value divided by its reference; of alternating rounds, the median one is shown", **used}
 
 
 def number(value: float | None) -> str:

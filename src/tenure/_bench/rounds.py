@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from tenure._bench import placement
 from tenure._bench.results import Finding, Shape, ratio_at_most
-from tenure._bench.timing import Rounds, summarize
+from tenure._bench.timing import Rounds, median_round, percentile, summarize
 
 if TYPE_CHECKING:
     from array import array
@@ -126,16 +126,19 @@ def findings_of(series: Series, ours: Rounds, theirs: Rounds) -> Iterator[Findin
     """The lines of the report."""
     caller = "in compiled code" if series.method.startswith("compiled") else "in Python"
     for label, fraction, goal, floor in series.points:
+        turns = ours.paired_with(theirs, fraction)
+        of_all = [percentile(sorted(side.all()), fraction) for side in (ours, theirs)]
+        value_ns, reference_ns = median_round(turns) if turns else of_all
         yield Finding(
             f"{series.name} {label}{series.suffix}",
-            ours.percentile(fraction) / 1e3,
+            value_ns / 1e3,
             "us",
-            reference=theirs.percentile(fraction) / 1e3,
+            reference=reference_ns / 1e3,
             reference_name="skeleton",
             goal=ratio_at_most(goal) if series.has_goal else None,
             floor=ratio_at_most(floor) if series.has_goal and floor is not None else None,
             samples=summarize(ours.all()),
             reference_samples=summarize(theirs.all()),
             note=f"{len(ours)} rounds; both callers {caller}; cores: {series.where.name}",
-            turns=ours.ratios_to(theirs, fraction),
+            turns=tuple(own / other for own, other in turns),
         )

@@ -1,7 +1,7 @@
 """The suite behind `tenure bench`: measures side by side, judges by the goals, knows nothing of terminals and files.
 
-Every latency is a median of rounds in which tenure and its reference take turns, so that a slow second of the machine
-hurts both. All that runs in other processes is ended before `run` returns or raises.
+tenure and its reference alternate, so that a slow second of the machine hurts both. A row shows the round with the
+median ratio. All that runs in other processes is ended before `run` returns or raises.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class Effort:
 
 
 FULL = Effort(
-    rounds=20,
+    rounds=21,
     reads=300,
     writes=110,
     lease_reads=20_000,
@@ -128,12 +128,11 @@ def measure_fences(effort: Effort) -> Iterator[Finding]:
         ("fence from Python", "python", "monotonic", "time.monotonic_ns()", 0.9),
         ("fence in compiled code", "compiled", "clock", "one clock reading", 1.15),
     ):
-        yield Finding(
+        yield found_in_turns(
             name,
-            median(samples[value]),
             "ns",
-            reference=median(samples[reference]),
-            reference_name=reference_name,
+            list(zip(samples[value], samples[reference], strict=True)),
+            reference_name,
             goal=ratio_at_most(bound),
             floor=ratio_at_most(bound),
             samples=summarize(samples[value]),
@@ -149,27 +148,22 @@ def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
     """A lease read on the leader of a live cluster, and reads of a key under that lease."""
     fence, whole, get, compiled, monotonic = live.on_leader("lease_rounds", effort.fence_rounds, 1_000)
     each: array[int] = live.on_leader("lease_reads", effort.lease_reads)
-    for name, value, samples, note in (
+    for name, values, samples, note in (
         ("lease_read(), live leader", whole, summarize(each), "samples are single calls, a clock reading in each"),
         ("try_lease_read(), live leader", fence, None, None),
     ):
+        turns, bound = list(zip(values, monotonic, strict=True)), ratio_at_most(0.9)
         report.findings.append(
-            Finding(
-                name,
-                value,
-                "ns",
-                reference=monotonic,
-                reference_name="time.monotonic_ns()",
-                goal=ratio_at_most(0.9),
-                floor=ratio_at_most(0.9),
-                samples=samples,
-                note=note,
+            found_in_turns(
+                name, "ns", turns, "time.monotonic_ns()", goal=bound, floor=bound, samples=samples, note=note
             )
         )
-    report.findings.append(
-        Finding("kv.get(), live leader", get, "ns", monotonic, "time.monotonic_ns()", ratio_at_most(4.0))
-    )
-    report.findings.append(Finding("read through the C interface", compiled, "ns", get, "kv.get()", ratio_at_most(0.6)))
+    for name, values, references, reference_name, goal in (
+        ("kv.get(), live leader", get, monotonic, "time.monotonic_ns()", ratio_at_most(4.0)),
+        ("read through the C interface", compiled, get, "kv.get()", ratio_at_most(0.6)),
+    ):
+        turns = list(zip(values, references, strict=True))
+        report.findings.append(found_in_turns(name, "ns", turns, reference_name, goal=goal))
     report.shapes.append(Shape("lease read", list(each)))
 
 

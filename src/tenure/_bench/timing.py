@@ -18,6 +18,7 @@ __all__ = [
     "clock_cost_ns",
     "each_call_ns",
     "in_turns",
+    "median_round",
     "percentile",
     "processor_seconds",
     "summarize",
@@ -66,6 +67,17 @@ def summarize(values: Iterable[float]) -> Summary:
     return Summary(len(ordered), ordered[0], p50, p90, p99, p99_9, ordered[-1])
 
 
+def median_round(rounds: Iterable[Sequence[float]]) -> tuple[float, float]:
+    """Return the value and the reference of the round with the median ratio.
+
+    A change of the machine's speed meets both sides of a round, so the two medians could come from different speeds.
+    An even count has two rounds in the middle. The earlier one counts, since that favours neither side.
+    """
+    pairs = [(value, reference) for value, reference in rounds]
+    by_ratio = sorted(range(len(pairs)), key=lambda number: pairs[number][0] / pairs[number][1])
+    return pairs[min(by_ratio[(len(pairs) - 1) // 2], by_ratio[len(pairs) // 2])]
+
+
 class Rounds:
     """The timings of one candidate, round by round."""
 
@@ -91,15 +103,9 @@ class Rounds:
             return []
         return [percentile(sorted(values), fraction) for values in self._rounds]
 
-    def percentile(self, fraction: float) -> float:
-        """The median of the rounds' percentiles or, if the rounds are too short, the percentile of all timings."""
-        of_rounds = self.percentiles(fraction)
-        return median(of_rounds) if of_rounds else percentile(sorted(self.all()), fraction)
-
-    def ratios_to(self, other: Rounds, fraction: float) -> tuple[float, ...]:
-        """Each round's percentile as a multiple of `other`'s in the same round. Empty if the rounds are too short."""
-        pairs = zip(self.percentiles(fraction), other.percentiles(fraction), strict=False)
-        return tuple(own / reference for own, reference in pairs)
+    def paired_with(self, other: Rounds, fraction: float) -> list[tuple[float, float]]:
+        """Each round's percentile, with `other`'s in the same round. Empty if the rounds are too short."""
+        return list(zip(self.percentiles(fraction), other.percentiles(fraction), strict=False))
 
     def all(self) -> array[int]:
         """Every timing."""

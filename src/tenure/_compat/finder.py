@@ -5,14 +5,31 @@ from __future__ import annotations
 import sys
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from typing import TYPE_CHECKING
+from types import ModuleType
 
-from tenure._compat.paths import MOVED, RENAMED
-
-if TYPE_CHECKING:
-    from types import ModuleType
+from tenure._compat.paths import MOVED, PATCHABLE, RENAMED
 
 __all__ = ["MovedModules", "moved_module"]
+
+
+class SplitModule(ModuleType):
+    """An old module that passes each assignment on to its successors, so that `mock.patch` reaches their code.
+
+    All successors get the name: in the old module, all their code looked it up in one place.
+    """
+
+    def __setattr__(self, name: str, value: object) -> None:
+        super().__setattr__(name, value)
+        for successor in self._successors(name):
+            setattr(successor, name, value)
+
+    def __delattr__(self, name: str) -> None:
+        super().__delattr__(name)
+        for successor in self._successors(name):
+            vars(successor).pop(name, None)
+
+    def _successors(self, name: str) -> list[ModuleType]:
+        return [] if name.startswith("__") else [import_module(one) for one in MOVED[self.__name__]]
 
 
 class MovedModules:
@@ -40,6 +57,8 @@ class MovedModules:
             exported += successor.__all__
         renamed = RENAMED.get(module.__name__, {})
         vars(module).update({old: vars(module)[new] for old, new in renamed.items()}, __all__=[*exported, *renamed])
+        if module.__name__ in PATCHABLE:
+            module.__class__ = SplitModule
 
 
 def moved_module(package: str, name: str) -> ModuleType:

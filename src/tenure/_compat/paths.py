@@ -6,7 +6,14 @@ was split, was a package, or has names in `RENAMED`.
 
 # The recordings in `tests/surface` have names of these. A wheel gets a stub for each, so that type checkers find it.
 RECORDED: dict[str, str | tuple[str, ...]] = {
-    "tenure.coordinator.keyvalue": "tenure._api.keyvalue",
+    "tenure.coordinator.keyvalue": (
+        "tenure._api.keyvalue",
+        "tenure._api.read_calls",
+        "tenure._api.write_calls",
+        "tenure._api.transaction_calls",
+        "tenure._api.watching.calls",
+        "tenure._api.locks.calls",
+    ),
     "tenure.coordinator.locks": "tenure._api.locks",
     "tenure.coordinator.member_engine": "tenure.engine._opening",
     "tenure.coordinator.member_store": (
@@ -167,6 +174,9 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure.engine.submissions": "tenure.engine._runtime.submissions",
     "tenure.engine.wall_clock": "tenure.engine._runtime.wall_clock",
 }
+
+# These had one successor in a release, so `mock.patch` reached the running code through them. It still does.
+PATCHABLE = {"tenure.coordinator.keyvalue"}
 
 # The names that an old module exported, and what its successor calls them.
 RENAMED: dict[str, dict[str, str]] = {

@@ -118,7 +118,9 @@ def described_member(location: Directory | SettingsFile, given: MemberArguments)
     if given.config is not None:
         described, chosen = table.get("config", {}), changed_settings(checked_config(given.config))
         overridden = [name for name, value in chosen.items() if described.get(name) != value]
-        table["config"] = described | chosen
+        table["config"] = (
+            {"snapshot_every": given.config.snapshot_every} | described | chosen
+        )  # it may be a `UsualValue`
     settings = parse_settings(table, token=os.environ.get("TENURE_ADMIN_TOKEN") or None, **listen_flags())
     found = arguments_of(settings, given)
     found = dataclasses.replace(

@@ -52,6 +52,11 @@ class GroupBackend(Backend, Generic[M]):
         """See `Backend`."""
         return GroupMonitor(self)
 
+    @property
+    def data_scope(self) -> tuple[str, ...]:
+        """See `Backend`."""
+        return ("memory", str(id(self.group())))
+
     def check(self) -> None:
         """See `Backend`."""
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._api.codec_python import locks, pack
-from tenure._api.locks.claims import ASKS_AGAIN, DISMISSED
+from tenure._api.locks.acquisitions import ASKS_AGAIN, DISMISSED
 from tenure._memory.state import LOCKS
 from tenure._memory.wire import Reader
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._api import problems
 from tenure._api.limits import refusals as limit_refusals
-from tenure._api.locks.claims import ROLE, SEMAPHORE, described, is_listed
+from tenure._api.locks.acquisitions import ROLE, SEMAPHORE, described, is_listed
 from tenure._api.schedules.records import RECORDS, REQUESTS, Record
 from tenure._api.schedules.timetables import every_of, timetable_of, zone_of
 from tenure._api.settings import catalog as settings_catalog

@@ -60,6 +60,10 @@ class StoreReport:
         """Whether a linearizable read succeeds."""
         return self._probe() is None
 
+    def leads(self) -> bool:
+        """Only members lead."""
+        return False
+
     def notices(self) -> list[dict[str, Any]]:
         """Only members have them."""
         return []

@@ -23,7 +23,7 @@ except ImportError as error:
     raise InvalidArgument(message, field="url") from error
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
 __all__ = ["Address", "schema_of"]
 
@@ -31,6 +31,7 @@ NAME = re.compile(r"[A-Za-z0-9_-]{1,56}")
 CONNECT_S = 3
 OLDEST_SERVER = 120000
 HOST_LISTS = ("host", "hostaddr", "port")
+TARGET, TARGET_VARIABLE = "target_session_attrs", "PGTARGETSESSIONATTRS"
 NOT_A_URL = (
     "libpq does not accept it. Write postgresql://USER:PASSWORD@HOST:PORT/DATABASE, with percent-encoding for "
     "the characters @ : / ? # % and spaces in the password, and check the names of its parameters"
@@ -96,15 +97,30 @@ class Address:
         """Whether another host can be tried after one was refused."""
         return any("," in (self.parameters or {}).get(name, "") for name in HOST_LISTS)
 
-    def pass_over(self, reached: tuple[str, str, str]) -> None:
-        """Have the next attempt begin with the host after the one with this name, numeric address and port."""
+    @property
+    def may_choose_host(self) -> bool:
+        """Whether there are several hosts, and the user has not said which kind of server to take."""
+        return self.has_several_hosts and TARGET not in (self.parameters or {}) and TARGET_VARIABLE not in os.environ
+
+    def begin_at(self, reached: tuple[str, str, str], *, skip: int = 0) -> None:
+        """Have the next attempt begin `skip` hosts after the one with this name, numeric address and port."""
         lists = [(self.parameters or {}).get(name, "").split(",") for name in HOST_LISTS]
         for at in range(max(map(len, lists))):
             if all(
                 len(given) <= max(at, 1) or given[at] in {"", one} for given, one in zip(lists, reached, strict=True)
             ):
-                self._first_host = at + 1
+                self._first_host = at + skip
                 return
+
+    def writable_hosts(self) -> Iterator[Address]:
+        """Yield an address for each host, in the order of the next attempt. Only a writable host accepts it."""
+        given = self.parameters or {}
+        lists = {name: given[name].split(",") for name in HOST_LISTS if name in given}
+        for at in range(self._first_host, self._first_host + max(map(len, lists.values()))):
+            one = copy.copy(self)
+            one.parameters = given | {name: values[at % len(values)] for name, values in lists.items()}
+            one.parameters[TARGET] = "read-write"
+            yield one
 
     def connect(self, factor: int = 1, *, is_brief: bool = False) -> psycopg.Connection[Any]:
         """Open a connection, or raise `ServerError`. This blocks, and may call the application's function.
@@ -148,8 +164,8 @@ class Address:
         parameters: dict[str, Any] = {"fallback_application_name": "tenure"}
         if self._own_timeout() is None:
             parameters["connect_timeout"] = CONNECT_S * factor
-        if "," in given.get("host", "") and psycopg.pq.version() >= 140000 and "PGTARGETSESSIONATTRS" not in os.environ:
-            parameters["target_session_attrs"] = "primary"
+        if "," in given.get("host", "") and psycopg.pq.version() >= 140000 and TARGET_VARIABLE not in os.environ:
+            parameters[TARGET] = "primary"
         if self.password_file is not None:
             try:
                 parameters["password"] = read_password(self.password_file, "password_file")

@@ -83,6 +83,11 @@ class InstanceBackend(Backend):
         """A new monitor, which reports the status and metrics of this backend."""
         return InstanceMonitor(self)
 
+    @property
+    def data_scope(self) -> tuple[str, ...]:
+        """See `Backend`. Any two URLs may lead to one database, so only the store's name counts."""
+        return ("postgresql", self._terms.address.name)
+
     def _begin(self) -> Local:
         ending.prepare()
         machine = KeyValueMachine()

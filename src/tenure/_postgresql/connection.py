@@ -35,6 +35,7 @@ class Connection:
 
     Attributes:
         made_at: when the connection was made, by `now_s`.
+        reached: the server's name, numeric address and port.
         is_open: False once the connection is closed, also if the server closed it between two statements.
     """
 
@@ -42,7 +43,7 @@ class Connection:
         self.made_at = now_s()
         self.is_open = True
         self._connection = connection
-        self._reached = (connection.info.host, connection.info.hostaddr, str(connection.info.port))
+        self.reached = (connection.info.host, connection.info.hostaddr, str(connection.info.port))
         self._pq = connection.pgconn
         self._pq.nonblocking = 1
         self._socket = self._pq.socket
@@ -81,9 +82,14 @@ class Connection:
             self._loop.remove_reader(self._socket)
             self._connection.close()
 
+    @property
+    def has_become_read_only(self) -> bool:
+        """Whether the server has reported that the session is read-only, which it does from version 14 on."""
+        return self.is_open and self._pq.parameter_status(b"default_transaction_read_only") == b"on"
+
     def refuse(self, address: Address) -> None:
         """Close the connection, and have the next one made to another of the address's hosts."""
-        address.pass_over(self._reached)
+        address.begin_at(self.reached, skip=1)
         self.close()
 
     async def run(self, text: bytes, silence_s: float) -> PGresult | None:

@@ -145,7 +145,8 @@ def of_statement(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
     if state == "42501":
         return ServerError(f"a permission is missing ({said}): {GRANT}", Unauthorized, known)
     if state == READ_ONLY:
-        return ServerError(f"the database is read-only ({said}): make it writable", Refused, known)
+        remedy = "after a switchover, point the address at the new primary; otherwise make it writable"
+        return ServerError(f"the database is read-only ({said}): {remedy}", Refused, known)
     if state == BUSY:
         text = "another instance's write takes long to commit, or the tables are locked"
         return ServerError(f"{text}: check the server's disk, its standbys and pg_locks", None, known)

@@ -37,11 +37,12 @@ class Installer:
 
     Attributes:
         is_writable: whether the database role could append to the log table at the last check, or has appended since.
+        is_read_only: whether the session was read-only at the last check.
     """
 
     def __init__(self, tables: Tables, address: Address, *, may_create: bool) -> None:
         self._may_create = may_create
-        self.is_writable = False
+        self.is_writable = self.is_read_only = False
         self._tables, self._address = tables, address
         self._command = f"tenure postgresql schema --name {address.name}"
         self._checked = 0  # the number of the last connection that passed the check
@@ -95,6 +96,11 @@ class Installer:
         if found.is_outdated:
             await self._upgrade(found)
         self._checked, self._has_seen_store, self.is_writable = number, True, found.is_writable
+        self.is_read_only = found.is_read_only
+
+    def note_append(self) -> None:
+        """Record that a row was appended, whatever the last check has found."""
+        self.is_writable, self.is_read_only = True, False
 
     async def _create(self, *, exists: bool) -> Findings:
         if self._has_seen_store:

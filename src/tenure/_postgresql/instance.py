@@ -28,6 +28,7 @@ from tenure._postgresql.maintenance import Maintenance
 from tenure._postgresql.naps import Nap
 from tenure._postgresql.rows import FORMAT, Unknown
 from tenure._postgresql.servers import REPLACED, Servers
+from tenure._postgresql.switchover import Switchover, check_continuation
 from tenure._postgresql.tables import Tables
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -101,6 +102,7 @@ class Instance:
         self._time = clock.GroupTime()
         self.author = Author(self.copy, self.calls, self._time, self.maintenance)
         self.servers = Servers()
+        self._switchover = Switchover(lambda: self.tables.move_to_writable(self._vet_successor))
         self._lost_row: int | None = None  # a missing row; reported once the store is loaded again
         self._id = new_id()
         self._has_reached_end = False  # on this connection
@@ -196,6 +198,7 @@ class Instance:
         finally:
             self._task = None
             self._nap.close()
+            self._switchover.cancel()
             self.tables.session.disconnect()
 
     async def _try_step(self) -> float:
@@ -304,6 +307,19 @@ class Instance:
             with contextlib.suppress(Unknown):  # it is reported once the connection is in use
                 await self.servers.check(tables, await tables.server(), self.copy.left or self.copy.ledger)
 
+    async def _vet_successor(self, tables: Tables) -> None:
+        """Like `_vet`, for a writable host that could replace a read-only one (rule 29)."""
+        if (await self.installer.vet(tables)).is_renamed:
+            raise ServerError("its schema was renamed, so it is another store")
+        await check_continuation(tables, self.servers.present, self.copy.ledger)
+
+    async def _leaves_read_only_server(self) -> bool:
+        """At the end of the log: look for a writable host if that is due. Returns whether it has reconnected."""
+        session = self.tables.session
+        before, is_read_only = session.connections, self.installer.is_read_only or session.has_become_read_only
+        await self._switchover.follow(is_read_only=is_read_only and self.terms.address.may_choose_host)
+        return session.connections != before
+
     async def _meet_server(self) -> None:
         await self.installer.check(is_new_server=True)
         sent, before = clock.now(), self.servers.present
@@ -373,6 +389,8 @@ class Instance:
         self._report_lost_rows()
         self._time.learn(reply.clock_ms, sent, arrived, ledger.last)
         self._has_reached_end, self.author.arrived_ms = True, self.author.arrived_ms or reply.clock_ms
+        if await self._leaves_read_only_server():
+            return
         if not self._needs_epoch():
             await self._confirm(sent, fenced, has_epoch=True)
         elif not self._may_write_unasked():  # rule 17
@@ -412,7 +430,8 @@ class Instance:
             if reply.has_won or reply.offer_outcome == b"mistimed":
                 self._time.note_append(took_s, was_in_time=reply.has_won)
             if reply.has_won:
-                self.installer.is_writable, self._duty_at = True, 0.0
+                self.installer.note_append()
+                self._duty_at = 0.0
 
     async def _follow(self, offer: Offer | None, reply: Reply) -> bool:
         """Apply the rows of a reply. Returns whether the copy has reached the end of the log."""

@@ -9,6 +9,7 @@ docs/internals/design/0020-postgresql.md. This module implements rule 26.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import logging
 import math
@@ -119,6 +120,31 @@ class Session:
         if self._connection is not None and not self._failed_renewals:
             self._renew_at = min(self._renew_at, self._connection.made_at + NEXT_ATTEMPT_S)
 
+    @property
+    def has_become_read_only(self) -> bool:
+        """See `Connection`."""
+        return self._connection is not None and self._connection.has_become_read_only
+
+    async def move_to_writable(self, vet: Callable[[Run], Awaitable[None]]) -> None:
+        """Replace the connection by one to the first writable host that `vet` accepts, if any (rule 29).
+
+        The present host is asked first, since it may be writable again for new sessions.
+        """
+        if (present := self._connection) is None:
+            return
+        before = self.connections
+        self._address.begin_at(present.reached)
+        for host in self._address.writable_hosts():
+            with contextlib.suppress(ServerError), contextlib.ExitStack() as unused:
+                connection = await Connection.to(host, self._connect_timeout.factor)
+                unused.callback(connection.close)
+                await vet(functools.partial(self._row_on, connection))
+                if self.connections == before and self._successor is None:
+                    unused.pop_all()
+                    self._address.begin_at(connection.reached)
+                    self._take(connection)
+                return
+
     def disconnect(self) -> None:
         """Close all connections."""
         for attempt in (self._connecting, self._brief):
@@ -151,13 +177,16 @@ class Session:
             self._renew_at = now_s() + min(NEXT_ATTEMPT_S * 2 ** min(self._failed_renewals, 10), RENEWAL_S)
             self._failed_renewals += 1
             return error
-        if self.connections != before and self.usable_for_s():  # the other attempt was faster
-            connection.close()
-            return None
+        if self._successor is not None or (self.connections != before and self.usable_for_s()):
+            connection.close()  # another attempt was faster
+        else:
+            self._take(connection)
+        return None
+
+    def _take(self, connection: Connection) -> None:
         self._successor = connection
         if not self._is_busy:
             self._switch()
-        return None
 
     async def _check(self, connection: Connection) -> None:
         if self._vet is not None and (self.usable_for_s() or self._address.has_several_hosts):

@@ -47,7 +47,8 @@ INSPECTION = (
     b" EXISTS (SELECT FROM pg_index WHERE indrelid = log AND indisprimary),"
     b" has_table_privilege(log, 'INSERT') AND current_setting('transaction_read_only') = 'off',"
     b" coalesce(substring(prosrc FROM 'revision ([0-9]+)')::int, 1) < %d,"
-    b" pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE'), strpos(prosrc, '@.log') = 0"
+    b" pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE'), strpos(prosrc, '@.log') = 0,"
+    b" current_setting('transaction_read_only') = 'on'"
     b" FROM to_regclass('@.log') AS log LEFT JOIN pg_proc ON pg_proc.oid = to_regproc('@.exchange_1')" % REVISION
 )
 # Locating a resource imports modules, which the background thread must not do: see `_process/fork_gate.py`.
@@ -177,6 +178,7 @@ class Findings(NamedTuple):
         is_outdated: the SQL functions are of an earlier revision.
         is_owner: this role may replace the functions.
         is_renamed: the functions name another schema.
+        is_read_only: the session takes no writes, whatever the role's permissions.
     """
 
     is_standby: bool
@@ -186,6 +188,7 @@ class Findings(NamedTuple):
     is_outdated: bool
     is_owner: bool
     is_renamed: bool
+    is_read_only: bool
 
 
 class Tables:
@@ -200,6 +203,10 @@ class Tables:
         self._bulk = GrowingTimeout()  # for statements that move or delete much
         self._is_outdated = True
         self._answered_at = 0.0
+
+    async def move_to_writable(self, vet: Callable[[Tables], Awaitable[None]]) -> None:
+        """See `Session`. It may run beside the task that uses these tables."""
+        await self.session.move_to_writable(lambda run: vet(self._over(run)))
 
     def _over(self, run: Run) -> Tables:
         tables = copy.copy(self)

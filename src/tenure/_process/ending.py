@@ -11,6 +11,9 @@ uvicorn skips all those hooks: after its shutdown it restores the default action
 again. Restoring frees uvicorn's own handler. A finaliser notices that instant, and installs a handler that takes
 the steps and then lets the signal end the process. Until then no handler of ours exists, and uvicorn is not changed.
 Every handler is watched, but a module-level function that wraps uvicorn's is never freed. So wrapping gets a warning.
+
+A worker of uvicorn that stops for another reason, such as Ctrl-C, takes the ordinary exit. Its parent's SIGTERM arrives
+in the middle of that, so there the handler takes the steps too, unless a second Ctrl-C has come.
 """
 
 from __future__ import annotations
@@ -58,10 +61,11 @@ class Ending:
 
     Attributes:
         has_begun: whether the main thread has ended.
+        outlasts_sigterm: whether this is a worker that is exiting already, and takes its steps despite a SIGTERM.
     """
 
     def __init__(self) -> None:
-        self.has_begun = False
+        self.has_begun = self.outlasts_sigterm = False
         self._paused_until = 0.0
         with contextlib.suppress(RuntimeError):  # the main thread has ended already
             threading._register_atexit(self._after_main_thread)  # type: ignore[attr-defined]
@@ -117,6 +121,9 @@ def take(steps: list[Callable[[], object]]) -> None:
     for step in steps:
         try:
             step()
+        except KeyboardInterrupt:
+            endings.get().outlasts_sigterm = False
+            raise
         except Exception:
             logger.exception("a step of tenure's exit has failed")
 
@@ -166,8 +173,13 @@ def replaces_uvicorns(handler: object) -> bool:
 
 def after_handler(key: int, watched: set[int], told: list[bool]) -> None:
     watched.discard(key)
-    if is_called_by(stack_of(sys._getframe()), *KNOWN.raising):
+    if is_called_by(frames := stack_of(sys._getframe(1)), *KNOWN.raising):
         told.append(True)
+        if (ending := endings.if_made()) is not None and is_called_by(frames, *KNOWN.working):
+            servers = (frame.f_locals.get("self") for frame in frames if is_called_by([frame], *KNOWN.raising))
+            if any(getattr(server, "force_exit", False) for server in servers):
+                return  # a second Ctrl-C has come
+            ending.outlasts_sigterm = True
         if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL and os.getpid() != 1:  # the kernel spares PID 1
             signal.signal(signal.SIGTERM, end_by_sigterm)
 
@@ -175,7 +187,9 @@ def after_handler(key: int, watched: set[int], told: list[bool]) -> None:
 def end_by_sigterm(number: int, frame: FrameType | None) -> None:
     try:
         signal.signal(number, lambda *_: None)  # systemd and the server's parent may each send one
-        if is_called_by(stack_of(frame), *KNOWN.raising):  # else the server has stopped for another reason
+        if is_exiting := (ending := endings.if_made()) is not None and ending.outlasts_sigterm:
+            signal.signal(signal.SIGINT, signal.default_int_handler)  # that of asyncio would only cancel a task
+        if is_exiting or is_called_by(stack_of(frame), *KNOWN.raising):  # else the program may have gone on
             finish()
             take(closing[::-1])
     finally:

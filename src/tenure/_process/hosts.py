@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import linecache
 import os
 import signal
 import sys
@@ -14,7 +13,7 @@ from tenure._process import celery_pool
 from tenure._process.forks import in_uwsgi_workers, is_uwsgi_master
 from tenure._process.greenlets import gevent_monkey
 from tenure._process.servers import KNOWN
-from tenure._process.stacks import is_called_by, main_stack, module_of, running_frames, stack_of
+from tenure._process.stacks import is_called_by, module_of, running_frames, stack_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,13 +26,12 @@ __all__ = [
     "is_booting",
     "is_main_process",
     "is_server_worker",
-    "is_supervisor",
+    "is_spawning",
     "loading_module",
     "may_keep_threads",
     "starves_greenlets",
     "still_runs",
     "unblock_signals",
-    "workers_repeat_this",
 ]
 
 ARBITER = "gunicorn.arbiter"
@@ -102,18 +100,9 @@ def is_server_worker() -> bool:
     return any(name in sys.modules for name in KNOWN.keeping) and is_called_by(running_frames(), *KNOWN.keeping)
 
 
-def is_supervisor() -> bool:
-    """Whether this process only waits for workers that import the application anew. A reload does not renew it."""
-    return is_called_by(frames := main_stack(), *KNOWN.supervising) and not is_called_by(frames, *KNOWN.serving)
-
-
-def workers_repeat_this() -> bool:
-    """Whether a supervisor's workers would make the current call too. They skip `if __name__ == "__main__":`."""
-    frames = stack_of(sys._getframe(1))  # its own frame would form a cycle, and keep the callers' variables
-    scripts = [one for one in frames if module_of(one) == "__main__" and "__main__" not in one.f_code.co_filename]
-    lines = (linecache.getline(one.f_code.co_filename, one.f_lineno) for one in scripts)
-    is_unguarded = any(line[:1].strip() and not line.startswith(("if ", "else:")) for line in lines)
-    return is_unguarded or is_called_by(frames, *KNOWN.launching, *KNOWN.supervising)
+def is_spawning(frames: list[FrameType]) -> bool:
+    """Whether `multiprocessing` is still preparing this new process, as by importing its parent's script."""
+    return is_called_by(frames, "multiprocessing.spawn") and not is_called_by(frames, "multiprocessing.process")
 
 
 def in_workers(start: Callable[[], object]) -> None:

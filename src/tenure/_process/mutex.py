@@ -20,26 +20,26 @@ POLL_S = 0.001
 class GreenletMutex:
     """Its waiters poll, so no wake-up passes between threads. It suits short sections that are rarely contended."""
 
-    __slots__ = ("_holder",)
+    __slots__ = ("_owner",)
 
     def __init__(self) -> None:
-        self._holder: dict[None, list[Any]] = {}  # the greenlet, and how often it has entered
+        self._owner: dict[None, list[Any]] = {}  # the greenlet, and how often it has entered
 
     def acquire(self) -> bool:
         gevent = sys.modules["gevent"]
         caller = gevent.getcurrent()
-        while (holder := self._holder.setdefault(None, [caller, 0]))[0] is not caller:
+        while (owner := self._owner.setdefault(None, [caller, 0]))[0] is not caller:
             gevent.sleep(POLL_S)
-        holder[1] += 1
+        owner[1] += 1
         return True
 
     def release(self) -> None:
-        holder = self._holder.get(None)
-        if holder is None or holder[0] is not sys.modules["gevent"].getcurrent():
+        owner = self._owner.get(None)
+        if owner is None or owner[0] is not sys.modules["gevent"].getcurrent():
             raise RuntimeError("cannot release un-acquired lock")
-        holder[1] -= 1
-        if holder[1] <= 0:  # below 0 if `acquire` was interrupted
-            del self._holder[None]
+        owner[1] -= 1
+        if owner[1] <= 0:  # below 0 if `acquire` was interrupted
+            del self._owner[None]
 
     __enter__ = acquire
 

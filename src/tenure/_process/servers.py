@@ -12,7 +12,9 @@ class Server(NamedTuple):
     embedding: tuple[str, ...] = ()  # a module that exists only inside the server
     supervising: tuple[str, ...] = ()  # starts workers that import the application anew, and waits for them
     serving: tuple[str, ...] = ()  # answers requests, although it was called by the former
-    launching: tuple[str, ...] = ()  # imports the application before it becomes such a supervisor
+    working: tuple[str, ...] = ()  # runs a worker of such a supervisor
+    importing: tuple[str, ...] = ()  # imports the module that is served, and does nothing else
+    preparing: tuple[str, ...] = ()  # will run the lifespan of a server that `lifespans.py` can find
     keeping: tuple[str, ...] = ()  # runs a worker that starts the keeper by default
     raising: tuple[str, ...] = ()  # ends the process by raising SIGTERM again
 
@@ -20,18 +22,33 @@ class Server(NamedTuple):
 SERVERS = {
     "Celery": Server(loading=("celery.bin.worker", "celery.apps.worker")),
     "Django": Server(loading=("django.core.wsgi", "django.core.asgi")),
-    "Flask": Server(launching=("flask.cli",), supervising=("werkzeug._reloader.restart_with_reloader",)),
+    "Flask": Server(
+        supervising=("werkzeug._reloader.restart_with_reloader",), working=("werkzeug._reloader.run_with_reloader",)
+    ),
     "hypercorn": Server(
-        loading=("hypercorn",), supervising=("hypercorn.run",), serving=("hypercorn.asyncio", "hypercorn.trio")
+        loading=("hypercorn",),
+        supervising=("hypercorn.run",),
+        serving=("hypercorn.asyncio", "hypercorn.trio"),
+        working=("hypercorn.asyncio.run", "hypercorn.trio.run"),
+        importing=("hypercorn.utils.load_application",),
     ),
     "uvicorn": Server(
         loading=("uvicorn",),
         supervising=("fastapi_cli", "uvicorn.main", "uvicorn.supervisors"),
         serving=("uvicorn.server",),
+        working=("uvicorn._subprocess.subprocess_started",),
+        importing=("uvicorn.importer",),
+        preparing=(
+            *("uvicorn._subprocess.subprocess_started", "uvicorn.importer", "uvicorn.server"),
+            *("uvicorn.workers", "uvicorn_worker"),
+        ),
         keeping=("uvicorn._subprocess",),
         raising=("uvicorn.server.capture_signals",),
     ),
     "uWSGI and mod_wsgi": Server(embedding=("uwsgi", "mod_wsgi")),
-    "others": Server(loading=("gunicorn", "daphne", "granian", "waitress")),
+    "others": Server(
+        loading=("gunicorn", "daphne", "granian", "waitress"),
+        importing=("gunicorn.util.import_app", "granian._internal.load_module"),
+    ),
 }
 KNOWN = Server(*(sum(column, ()) for column in zip(*SERVERS.values(), strict=True)))  # all rows in one

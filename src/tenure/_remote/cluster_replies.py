@@ -6,50 +6,98 @@ To clients of Redis Cluster, a group's leader is the master of its slots, and th
 from __future__ import annotations
 
 import hashlib
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from tenure._api.groups import SLOTS, slots_of
+from tenure._remote.identities import encode_replaced
 from tenure._wire.varints import encode_varint
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-__all__ = ["Address", "encoded_map"]
+    from tenure.engine._directory.replaced_file import Replaced
+
+__all__ = ["Address", "Listing", "Viewer", "encoded_map"]
 
 Address: TypeAlias = tuple[str, int]
 
 
-def encoded_map(store: str, addresses: str, named: Sequence[Sequence[Address]], own: Address) -> bytes:
-    """Return the map, as `_redis/connections/cluster.pxd` describes it.
+class Listing(NamedTuple):
+    """One group in the map.
+
+    Attributes:
+        members: those that clients may use, the master first.
+        master_leads: whether the master was seen leading.
+        is_silent: whether no member answers.
+        has_failed: whether its keys cannot be used.
+    """
+
+    members: Sequence[Address]
+    master_leads: bool
+    is_silent: bool
+    has_failed: bool
+
+
+class Viewer(NamedTuple):
+    """The member that a map is for.
+
+    Attributes:
+        address: where clients reach it.
+        group: its group's number.
+        has_tls: whether clients need TLS.
+        replaced: the replaced clusters that it has heard of.
+        refusal: the error for its clients if its own is among them, or may be; otherwise empty.
+    """
+
+    address: Address
+    group: int
+    has_tls: bool
+    replaced: Replaced
+    refusal: str
+
+
+def encoded_map(store: str, addresses: str, listings: Sequence[Listing], viewer: Viewer) -> bytes:
+    """Return the map, as `_redis/connections/routing/cluster.pxd` describes it.
 
     Args:
         store: the name of the whole store.
         addresses: those of all groups, as `tenure.connect` takes them.
-        named: for each group, the members that clients may use, the master first.
-        own: this member's address.
+        listings: one for each group.
+        viewer: this member.
     """
+    own, failed = viewer.address, 0
     slots: list[Any] = []
+    shards: list[Any] = []
     nodes: list[bytes] = []
-    for group, members in enumerate(named):
+    for group, listing in enumerate(listings):
         # redis-py rejects a map that lacks slots. So a group without a usable address gets one that nobody can dial.
-        master, *replicas = members or [(own[0], 0)]
-        owned, master_id = slots_of(group, len(named)), node_id(master, group)
-        listed = [[one[0].encode(), one[1], node_id(one, group)] for one in (master, *replicas)]
-        slots.append([owned[0], owned[-1], *listed])
+        master, *replicas = members = listing.members or [(own[0], 0)]
+        owned, master_id = slots_of(group, len(listings)), node_id(master, group)
+        failed += len(owned) * listing.has_failed
+        slots.append([owned[0], owned[-1], *([one[0].encode(), one[1], node_id(one, group)] for one in members)])
+        described = [shard_node(one, group, listing, viewer, is_master=one == master) for one in members]
+        shards.append({b"slots": [owned[0], owned[-1]], b"nodes": described})
         nodes.append(node_line(master, own, group, b"master -") + b" %d-%d\n" % (owned[0], owned[-1]))
+        if group == viewer.group and own not in members:  # clients expect a line with `myself`
+            replicas.append(own)
         nodes += [node_line(one, own, group, b"slave " + master_id) + b"\n" for one in replicas]
     # The state is always ok: ioredis would otherwise refuse the keys of the groups that work, too.
-    info = {"state": "ok", "slots_assigned": SLOTS, "slots_ok": SLOTS, "slots_pfail": 0, "slots_fail": 0}
-    info |= {"known_nodes": len(nodes), "size": len(named), "current_epoch": len(named)}
-    own_group = next(group for group, members in enumerate(named) if own in members)
+    info = {"state": "ok", "slots_assigned": SLOTS, "slots_ok": SLOTS - failed, "slots_pfail": 0, "slots_fail": failed}
+    info |= {"known_nodes": len(nodes), "size": len(listings), "current_epoch": len(listings)}
+    ours = listings[viewer.group]
     parts = [
         store.encode(),
         addresses.encode(),
-        encoded_reply(slots),
+        encoded_reply(slots, 2),
         b"".join(nodes),
         "".join(f"cluster_{name}:{value}\r\n" for name, value in info.items()).encode(),
-        node_id(own, own_group),
-        *(text_of(members[0]) if members else b"" for members in named),
+        node_id(own, viewer.group),
+        encoded_reply(shards, 2),
+        encoded_reply(shards, 3),
+        encode_replaced(viewer.replaced),
+        viewer.refusal.encode(),
+        text_of(ours.members[0]) if ours.master_leads and ours.members[0] != own else b"",
+        *(text_of(one.members[0]) if one.members else b"" for one in listings),
     ]
     return b"".join(encode_varint(len(part)) + part for part in parts)
 
@@ -70,7 +118,25 @@ def node_line(address: Address, own: Address, group: int, role: bytes) -> bytes:
     return b"%b %b@0 %b 0 0 %d connected" % (node_id(address, group), text_of(address), flags, group + 1)
 
 
-def encoded_reply(value: Any) -> bytes:
+def shard_node(address: Address, group: int, listing: Listing, viewer: Viewer, *, is_master: bool) -> dict[bytes, Any]:
+    """A node of CLUSTER SHARDS. With TLS it has both ports, since clients differ in the one that they read."""
+    host, port = address[0].encode(), address[1]
+    return {
+        b"id": node_id(address, group),
+        b"port": port,
+        **({b"tls-port": port} if viewer.has_tls else {}),
+        b"ip": host,
+        b"endpoint": host,
+        b"role": b"master" if is_master else b"replica",
+        b"replication-offset": 0,  # no replica returns old values, so none is to be preferred
+        b"health": b"fail" if listing.is_silent else b"online",
+    }
+
+
+def encoded_reply(value: Any, protocol: int) -> bytes:
+    if isinstance(value, dict):
+        head = b"%%%d\r\n" % len(value) if protocol == 3 else b"*%d\r\n" % (2 * len(value))
+        return head + b"".join(encoded_reply(one, protocol) for pair in value.items() for one in pair)
     if isinstance(value, list):
-        return b"*%d\r\n%b" % (len(value), b"".join(map(encoded_reply, value)))
+        return b"*%d\r\n%b" % (len(value), b"".join(encoded_reply(one, protocol) for one in value))
     return b":%d\r\n" % value if isinstance(value, int) else b"$%d\r\n%b\r\n" % (len(value), value)

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from tenure._api import spans
 from tenure._api.checked_state import CheckedState
 from tenure._api.commands import deadline_of, key_bytes, left_of, max_age_s
-from tenure._api.keyvalue import BREATH, AsyncKeyValue, KeyValue
+from tenure._api.keyvalue import AsyncKeyValue, KeyValue
+from tenure._api.read_calls import BREATH
 from tenure._api.reads import USE_RUN
 from tenure._api.snapshots import check_limit, span
 from tenure._api.views import LATER_PAGES

@@ -47,6 +47,7 @@ class Connection:
         quiet_s: float = QUIET_S,
     ) -> None:
         self.member = member
+        self.generation = 0 if member is None else member.generation
         self._replies = Replies()
         self._deadline = now_s() + timeout_s
         self._quiet_s = quiet_s

@@ -1,7 +1,8 @@
 """`GroupMap`: which members of each group serve clients now, as one member sees it.
 
-One thread observes every member that the settings list, as a client would. The map is only a hint: every member of the
-owning group serves a key, and no other member does. So an outdated map costs only a hop or a retry.
+One thread observes every member that the settings list, as a client would. Within a cluster, the map is only a hint:
+every member of the owning group serves a key, and no other member does. So an outdated map costs only a hop or a retry.
+A cluster that `tenure recover` has replaced would serve old values, so the member's directory records such clusters.
 """
 
 from __future__ import annotations
@@ -10,27 +11,32 @@ import asyncio
 import contextlib
 import threading
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
+from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
-from tenure._remote.cluster_replies import encoded_map
-from tenure._remote.sightings import Observer, Seen, Sighting
+from tenure._remote.cluster_replies import Listing, Viewer, encoded_map
+from tenure._remote.group_view import UNSEEN, GroupView
+from tenure._remote.identities import is_shunned
+from tenure._remote.sightings import Observer, Seen
+from tenure.engine._directory import replaced_file
 from tenure.engine._directory.share import Share
 from tenure.engine._network.addresses import format_address
 from tenure.engine.protocol import Notice
+from tenure.errors import StorageError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
+    from pathlib import Path
 
     from tenure._remote.cluster_replies import Address
-    from tenure._remote.sightings import Contact
+    from tenure._remote.sightings import Contact, Sighting
 
 __all__ = ["GroupMap"]
 
 logger = get_logger("tenure.serve")
 
 FIRST_ROUND_S = 2.0
-UNSEEN = Sighting(Seen.SILENT, "it has not answered yet")
 NOTICES = {
     Seen.FOREIGN: (
         "group_foreign",
@@ -45,37 +51,74 @@ NOTICES = {
     ),
     Seen.SILENT: ("group_unreachable", "no member of group {group} answers: {where}. Start them, or check the network"),
 }
+SHUNNED = (
+    "`tenure recover` has replaced a cluster of group {group}, so no client is sent to {where}. Stop the old cluster's "
+    "members, and wipe their directories; or recover one of them, if you need that cluster. A member of the new "
+    "cluster needs a release that names its identity"
+)
+REPLACED = (
+    "CLUSTERDOWN `tenure recover` has replaced this member's cluster, so the command was not executed: stop the "
+    "member, and wipe its directory; or recover it, if you need this cluster"
+)
+STARTING = "CLUSTERDOWN this member is starting: the command was not executed"
+RIVALS = (
+    "two clusters answer for group {group}: this member's clients are sent to {used}, and not to {where}. Stop the "
+    "members of the wrong cluster, and wipe their directories"
+)
 USERS_DIFFER = (
     "the Redis users of group {} differ from those of group {}: send each ACL SETUSER and DELUSER to every group"
 )
 
 
-class GroupMap:
-    """Any thread may call its methods."""
+class Served(Protocol):
+    """The running member that the map is for."""
 
-    def __init__(self, members: Sequence[Mapping[int, Address]], own_id: int, contact: Contact) -> None:
-        """`members` has the Redis addresses of each group, by id."""
-        self._members, self._own_id, self._contact = members, own_id, contact
-        self._own = next(group[own_id] for group in members if own_id in group)
-        self._sightings = {id: UNSEEN for group in members for id in group}
-        self._named = [self._chosen(group, ()) for group in range(len(members))]
-        self._publish: Callable[[bytes], None] = lambda _: None
+    def identity(self) -> int:
+        """Return that of its cluster."""
+
+    def set_map(self, encoded: bytes) -> None:
+        """Take a result of `GroupMap.encoded`."""
+
+
+class GroupMap:
+    """Any thread may call its methods.
+
+    Attributes:
+        identity: that of this member's cluster; None until it runs.
+        is_replaced: whether `tenure recover` has replaced that cluster. Until it runs: whether it may have.
+    """
+
+    def __init__(
+        self, members: Sequence[Mapping[int, Address]], own_id: int, contact: Contact, directory: Path
+    ) -> None:
+        """`members` has the Redis addresses of each group, by id. `directory` is this member's."""
+        self._members, self._own_id, self._contact, self._directory = members, own_id, contact, directory
+        self._own_group = next(number for number, group in enumerate(members) if own_id in group)
+        self._views = [GroupView(number, group, own_id, 2 * contact.answer_s) for number, group in enumerate(members)]
+        self._replaced = self._saved = replaced_file.read(directory)
+        self._has_failed_to_save = False
+        self._served: Served | None = None
+        self.identity: int | None = None
+        self.is_replaced = False
         self._lock = threading.Lock()
         self._has_seen_all = threading.Event()
         self._loop = asyncio.new_event_loop()
         self._stopping = asyncio.Event()
         self._thread = threading.Thread(target=self._run, name="tenure-map", daemon=True)
+        self._choose(self._views)
 
     def start(self) -> None:
         """Begin to observe. Waits briefly for a first look at every member, so that the first map names no stranger."""
         self._thread.start()
         self._has_seen_all.wait(FIRST_ROUND_S)
 
-    def publish_to(self, publish: Callable[[bytes], None]) -> None:
-        """Call `publish` with the result of `encoded`, now and after each change."""
+    def publish_to(self, served: Served) -> None:
+        """Give the member its map, now and after each change. It must have locked its directory."""
         with self._lock:
-            self._publish = publish
-            publish(self.encoded())
+            self._served = served
+            self._choose(self._views)
+            served.set_map(self.encoded())
+            self._save()
 
     def close(self) -> None:
         """Stop observing. It may be repeated."""
@@ -88,53 +131,65 @@ class GroupMap:
     def encoded(self) -> bytes:
         """Return the map for the Redis front end."""
         addresses = "+".join(",".join(format_address(*one) for one in group.values()) for group in self._members)
-        named = [[group[id] for id in ids] for group, ids in zip(self._members, self._named, strict=True)]
-        return encoded_map(self._contact.store, addresses, named, self._own)
+        choices = [view.choice for view in self._views]
+        listings = [
+            Listing([group[id] for id in choice.named], choice.leader is not None, choice.is_silent, choice.has_failed)
+            for group, choice in zip(self._members, choices, strict=True)
+        ]
+        own = self._members[self._own_group][self._own_id]
+        refusal = (STARTING if self.identity is None else REPLACED) if self.is_replaced else ""
+        viewer = Viewer(own, self._own_group, self._contact.has_tls, self._replaced, refusal)
+        return encoded_map(self._contact.store, addresses, listings, viewer)
 
     def candidates(self, group: int) -> list[int]:
         """Return the members that may get a request for this group, the best first."""
-        usable = (id for id in self._members[group] if self._seen(id) > Seen.FOREIGN)
-        return list(dict.fromkeys((*self._named[group], *usable)))
+        choice = self._views[group].choice
+        return list(dict.fromkeys((*choice.named, *choice.usable)))
 
     def is_left(self, group: int, id: int) -> bool:
         """Whether this member has fallen silent, and clients are sent to another."""
-        return self._seen(id) <= Seen.SILENT and id not in self._named[group]
+        return self._seen(group, id) <= Seen.SILENT and id not in self._views[group].choice.named
 
     def leader(self, group: int) -> int | None:
         """Return the member that says that it leads this group."""
-        return next((id for id in self._named[group] if self._seen(id) is Seen.LEADING), None)
+        return self._views[group].choice.leader
 
     def notices(self) -> list[Notice]:
         """Return what an operator should know about the groups."""
         groups = range(len(self._members))
         found = [notice for group in groups if (notice := self._notice_of(group)) is not None]
-        leaders = {group: self._sightings[id].users for group in groups if (id := self.leader(group)) is not None}
+        found += [notice for group in groups for notice in self._split_notices(group)]
+        leaders = {
+            group: self._views[group].sightings[id].users for group in groups if (id := self.leader(group)) is not None
+        }
         known = [(group, users) for group, users in leaders.items() if users is not None]
         differing = (group for group, users in known if users != known[0][1])
         return found + [Notice("group_users", (), USERS_DIFFER.format(group, known[0][0])) for group in differing]
 
-    def _seen(self, id: int) -> Seen:
+    def _seen(self, group: int, id: int) -> Seen:
         """This member runs, even if it cannot dial the address at which others reach it."""
-        seen = self._sightings[id].seen
+        seen = self._views[group].sightings[id].seen
         return max(seen, Seen.LEADERLESS) if id == self._own_id else seen
+
+    def _where(self, group: int, ids: Sequence[int]) -> str:
+        return ", ".join(f"member {id} at {format_address(*self._members[group][id])}" for id in ids)
 
     def _notice_of(self, group: int) -> Notice | None:
         members = self._members[group]
-        seen = {id: self._seen(id) for id in members}
+        seen = {id: self._seen(group, id) for id in members}
         for kind, (code, message) in NOTICES.items():
             ids = tuple(id for id in members if seen[id] is kind)
             if ids and (kind is not Seen.SILENT or len(ids) == len(members)):
-                where = f"member {ids[0]} at {format_address(*members[ids[0]])} ({self._sightings[ids[0]].error})"
+                where = f"{self._where(group, ids[:1])} ({self._views[group].sightings[ids[0]].error})"
                 return Notice(code, ids, message.format(group=group, where=where))
         return None
 
-    def _chosen(self, group: int, before: Sequence[int]) -> tuple[int, ...]:
-        """The master and the replicas. Among equals the master stays, since each change costs clients a connection."""
-        usable = [id for id in self._members[group] if self._seen(id) > Seen.FOREIGN]
-        if not usable:
-            return ()
-        master = max(usable, key=lambda id: (self._seen(id), id in before[:1]))
-        return (master, *(id for id in usable if id != master and self._seen(id) > Seen.SILENT))
+    def _split_notices(self, group: int) -> Iterator[Notice]:
+        choice = self._views[group].choice
+        used = self._where(group, choice.named[:1])
+        for ids, message in ((choice.shunned, SHUNNED), (choice.rivals, RIVALS)):
+            if ids:
+                yield Notice("group_split", ids, message.format(group=group, used=used, where=self._where(group, ids)))
 
     # ------------------------------------------------------------------------------------------------------ its thread
 
@@ -154,13 +209,47 @@ class GroupMap:
         await asyncio.wait(tasks)
 
     def _note(self, group: int, id: int, sighting: Sighting) -> None:
-        before, self._sightings[id] = self._sightings[id], sighting
-        if sighting.seen is not before.seen:
-            if sighting.seen in (Seen.FOREIGN, Seen.REFUSING) and (notice := self._notice_of(group)) is not None:
-                logger.warning("%s", notice.message)
-            if (chosen := self._chosen(group, self._named[group])) != self._named[group]:
-                with self._lock:
-                    self._named[group] = chosen
-                    self._publish(self.encoded())
-        if before is UNSEEN and all(one is not UNSEEN for one in self._sightings.values()):
+        view = self._views[group]
+        with self._lock:
+            before = view.sightings[id]
+            view.note(id, sighting)
+            is_news = not sighting.replaced <= self._replaced
+            if is_news:
+                self._replaced |= sighting.replaced
+            has_changed = self._choose(self._views if is_news else [view])
+            if self._served is not None and (has_changed or is_news):
+                self._served.set_map(self.encoded())
+            self._save()
+        has_begun_to_fail = sighting.seen in (Seen.FOREIGN, Seen.REFUSING) and sighting.seen is not before.seen
+        if has_begun_to_fail and (notice := self._notice_of(group)) is not None:
+            logger.warning("%s", notice.message)
+        if before is UNSEEN and all(one is not UNSEEN for each in self._views for one in each.sightings.values()):
             self._has_seen_all.set()
+
+    def _choose(self, views: Sequence[GroupView]) -> bool:
+        """Renew the choices of these groups, and return whether the map has changed."""
+        was_replaced = self.is_replaced
+        self.identity = None if self._served is None else self._served.identity()
+        self.is_replaced = is_shunned(self._own_group, self.identity, self._replaced)
+        has_changed = self.is_replaced != was_replaced
+        for view in views:
+            before = view.choice
+            view.choose(self._replaced, self.identity, now_s())
+            has_changed |= view.choice != before
+            if not {*view.choice.shunned, *view.choice.rivals} <= {*before.shunned, *before.rivals}:
+                for notice in self._split_notices(self._views.index(view)):
+                    logger.warning("%s", notice.message)
+        return has_changed
+
+    def _save(self) -> None:
+        """After a failure, the next sighting tries again."""
+        if self._served is None or self._saved == self._replaced:
+            return
+        try:
+            replaced_file.write(self._directory, self._replaced)
+        except StorageError as error:
+            if not self._has_failed_to_save:
+                logger.error("after a restart, this member may not know which clusters were replaced: %s", error)
+            self._has_failed_to_save = True
+        else:
+            self._saved, self._has_failed_to_save = self._replaced, False

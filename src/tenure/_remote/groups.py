@@ -14,7 +14,7 @@ from tenure._api import key_reads
 from tenure._api.codec import ReplyError
 from tenure._api.keyvalue import AsyncKeyValue
 from tenure._api.locks.blocks import Caller
-from tenure._api.locks.renewals import has_claims
+from tenure._api.locks.renewals import has_acquisitions
 from tenure._api.routed import OneGroup, RoutedKeyValue
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
@@ -22,6 +22,7 @@ from tenure._process.forks import PerProcess
 from tenure._remote.attempts import misplaced
 from tenure._remote.backend import FAILURES, MAX_CONNECTIONS, Remote
 from tenure._remote.connected import AsyncConnected, Connected, fetched
+from tenure._remote.identities import identity_in, is_shunned, replaced_in
 from tenure._remote.member import NotSentError
 from tenure._remote.protocol import WRONG_GROUP
 from tenure._remote.route import ask_once
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
 __all__ = ["ConnectedGroups"]
 
 SURVEY_S = 1.0
+SHUNNED = "CLUSTERDOWN `tenure recover` has replaced this member's cluster, or its release is too old to tell"
 
 
 class Survey:
@@ -51,6 +53,8 @@ class Survey:
     The first call waits until a member of each group has been greeted, so that a wrong list is refused before anything
     is written. A group that does not answer then is checked when it is first used. If only one has answered,
     it may itself be the stranger, so a different name then makes all calls wait for a new survey.
+
+    It also keeps calls away from the clusters that `tenure recover` has replaced, once any member has named them.
     """
 
     def __init__(self) -> None:
@@ -58,10 +62,28 @@ class Survey:
         self.is_due = True
         self._store: bytes | None = None
         self._is_confirmed = False  # by two groups
+        self._identities: dict[Member, int | None] = {}  # as each member last named it
+        self._replaced: set[tuple[int, int]] = set()
         self._running: PerProcess[list[asyncio.Task[None]]] = PerProcess(list)
 
-    def check_store(self, name: bytes) -> None:
+    def check_store(self, member: Member, fields: dict[bytes, Any]) -> None:
         """See `Member.check_store`."""
+        self._check_name(fields.get(b"cluster", b""))
+        # In this order, another thread's news cannot pass between the check of a member and its record.
+        self._identities[member] = identity = identity_in(fields)
+        if not (replaced := replaced_in(fields)) <= self._replaced:
+            self._replaced.update(replaced)
+            for other, named in dict(self._identities).items():
+                if self._shuns(other, named):
+                    other.generation += 1
+                    other.left_at = now_s()
+        if self._shuns(member, identity):
+            raise ReplyError(SHUNNED)
+
+    def _shuns(self, member: Member, identity: int | None) -> bool:
+        return member.share is not None and is_shunned(member.share.group, identity, list(self._replaced))
+
+    def _check_name(self, name: bytes) -> None:
         known = self._store = self._store or name
         if name != known:
             self.is_due = not self._is_confirmed
@@ -187,7 +209,7 @@ class ConnectedGroups(RoutedKeyValue, Connected):
     async def __aexit__(self, *exc_info: Any) -> None:
         backends = self._groups.backends
         try:
-            if has_claims(backends) or any(store._background is not None for store in self._stores):
+            if has_acquisitions(backends) or any(store._background is not None for store in self._stores):
                 await asyncio.to_thread(self._end_services, None, Caller())
         finally:
             await asyncio.gather(*(backend.close_async() for backend in backends))

@@ -4,7 +4,7 @@ Only that loop's thread may use a link, except for `retire`. A link has no task 
 only its loop refers to it. So closing the loop frees its links. One timer serves the deadlines of all commands.
 
 A *tagged* command carries a number, and its result arrives later as a push message with that number. So it can wait
-without blocking the connection. Meanwhile the member sends heartbeats. `_redis/connections/tagged.pxd` has the
+without blocking the connection. Meanwhile the member sends heartbeats. `_redis/connections/requests/tagged.pxd` has the
 protocol.
 """
 
@@ -75,6 +75,7 @@ class Link:
         self.loop = asyncio.get_running_loop()
         self.is_closed = False
         self._member = member
+        self._generation = member.generation
         self._targets = list(targets)
         self._mode = mode
         self._doubts = doubts
@@ -100,6 +101,8 @@ class Link:
 
     def is_usable(self) -> bool:
         """Whether the link can take a command. An idle link first checks whether the member has closed the socket."""
+        if self._generation != self._member.generation:
+            self._step(self.close)
         if self._is_ready and now_s() - self._heard_at > FRESH_S and not self._asked and not self._tagged:
             self._step(self.close if self._member.left_at > self._heard_at else self._receive)
         return not self.is_closed and not (self._is_retired and not self.load())

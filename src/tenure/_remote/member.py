@@ -7,7 +7,7 @@ and `Route` probes it with a read. The client switches once another member has a
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from tenure._api.codec import ReplyError
 from tenure._process.clock import now_s
@@ -58,11 +58,14 @@ class Member:
         old_until: until this time, the member counts as an older release that lacks the commands TENURE.QUEUE (wait for
             a lock) and TENURE.POLL (wait for changes).
         share: the group that it must be in, if the store has several.
-        check_store: with `share`, is called with the name of its store, and raises `ReplyError` to refuse the member.
+        check_store: with `share`, is called with the member and the fields of its greeting, and raises `ReplyError` to
+            refuse the member.
+        generation: rises when its cluster turns out to be replaced. A connection of an earlier one is not used again.
     """
 
     share: Share | None = None
-    check_store: Callable[[bytes], None] | None = None
+    check_store: Callable[[Member, dict[bytes, Any]], None] | None = None
+    generation = 0
 
     def __init__(
         self,
@@ -88,7 +91,7 @@ class Member:
         """
         fields = fields_of(reply)
         if self.check_store is not None:
-            self.check_store(fields.get(b"cluster", b""))
+            self.check_store(self, fields)
         elif isinstance(addresses := fields.get(b"addresses"), bytes):
             listed = addresses.decode(errors="replace")
             raise ReplyError(f"{WRONG_GROUP}this store has several groups, and tenure.connect needs them all: {listed}")

@@ -43,7 +43,7 @@ class Connections:
                 connection = self.idle.pop()
             except IndexError:  # another thread was faster
                 break
-            if connection.member is member and connection.is_usable():
+            if connection.member is member and connection.generation == member.generation and connection.is_usable():
                 return connection
             connection.close()
         return None

@@ -9,6 +9,7 @@ import ssl
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._api.codec import ReplyError
+from tenure._remote.identities import identity_in, replaced_in
 from tenure._remote.protocol import Replies, fields_of, greeting, wrong_group
 from tenure._wire.resp import encode_command
 from tenure.errors import CredentialsError
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._remote.cluster_replies import Address
+    from tenure.engine._directory.replaced_file import Replaced
     from tenure.engine._directory.share import Share
 
 __all__ = ["Contact", "Observer", "Seen", "Sighting"]
@@ -44,11 +46,15 @@ class Sighting(NamedTuple):
         seen: what it is.
         error: why it is foreign, silent or refusing.
         users: a leader's Redis users, as ACL LIST shows them; None: unknown.
+        identity: that of its cluster, as it last named it; see `identity_in`.
+        replaced: the replaced clusters that it has heard of.
     """
 
     seen: Seen
     error: str = ""
     users: frozenset[bytes] | None = None
+    identity: int | None = None
+    replaced: Replaced = frozenset()
 
 
 class Contact(NamedTuple):
@@ -59,12 +65,14 @@ class Contact(NamedTuple):
         password: the Redis password.
         trust: returns the present TLS context; None: no TLS.
         answer_s: a member that is silent for this long counts as down.
+        has_tls: whether `trust` returns a context.
     """
 
     store: str
     password: str | None
     trust: Callable[[], ssl.SSLContext | None]
     answer_s: float
+    has_tls: bool
 
 
 class Observer:
@@ -73,6 +81,7 @@ class Observer:
     def __init__(self, address: Address, share: Share, contact: Contact, report: Callable[[Sighting], None]) -> None:
         self._address, self._share, self._contact, self._report = address, share, contact, report
         self._is_foreign = False  # until it has been accepted: an address does not become safe by falling silent
+        self._identity: int | None = None  # it outlasts a silence for the same reason
 
     async def run(self) -> None:
         """Report after each answer and each failure, until the task is cancelled."""
@@ -90,7 +99,7 @@ class Observer:
             await asyncio.sleep(INTERVAL_S)
 
     def _fail(self, seen: Seen, error: str) -> None:
-        self._report(Sighting(Seen.FOREIGN if self._is_foreign else seen, error))
+        self._report(Sighting(Seen.FOREIGN if self._is_foreign else seen, error, identity=self._identity))
 
     async def _follow(self) -> None:
         contact = self._contact
@@ -112,13 +121,16 @@ class Observer:
         while True:
             role = await self._ask(b"ROLE")
             if role[0] != b"master":
-                rounds = 0
-                self._report(Sighting(Seen.FOLLOWING if role[3] == b"connected" else Seen.LEADERLESS))
+                rounds, users = 0, None
+                seen = Seen.FOLLOWING if role[3] == b"connected" else Seen.LEADERLESS
             else:
                 if rounds % USERS_EVERY == 0:
                     users = frozenset(await self._ask(b"ACL", b"LIST"))
                 rounds += 1
-                self._report(Sighting(Seen.LEADING, users=users))
+                seen = Seen.LEADING
+            fields = fields_of(role[3 if seen is Seen.LEADING else 5 :])  # behind what Redis replies
+            self._identity = identity_in(fields)
+            self._report(Sighting(seen, "", users, self._identity, replaced_in(fields)))
             with contextlib.suppress(TimeoutError):  # the end of its process ends this wait at once
                 async with asyncio.timeout(INTERVAL_S):
                     await self._reader.read(1)

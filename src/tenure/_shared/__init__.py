@@ -1,7 +1,7 @@
 """`tenure.open(..., shared=True)`: all processes of a machine use one member.
 
     SharedStore -> SocketBackend -> Link -> Attachment --- member.sock ---> Holder (Python threads: handshake, status)
-                                               `-------- Channel -------> `_host/local_front.pyx` (writes, fences)
+                                               `-------- Channel -------> `local_front.pyx` (writes, fences)
 
 Every process is attached in the same way. One of them, or the keeper, also runs the `Holder`. `succession.py`
 decides when it makes way for another one.

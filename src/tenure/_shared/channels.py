@@ -1,4 +1,4 @@
-"""Connections to the compiled front end of the holder; `_host/local_front.pyx` describes the frames.
+"""Connections to the compiled front end of the holder; `_host/attached/local_front.pyx` describes the frames.
 
 A thread has a `Channel` to itself while it waits. When many wait, the others share one `CommonChannel`. All tasks of an
 event loop share one `AsyncChannel`. None of them raises an error when the holder ends or time runs out: the reply's
@@ -20,7 +20,7 @@ import threading
 import weakref
 from typing import TYPE_CHECKING, TypeAlias
 
-from tenure._host.local_front import GIVE_UP, exchange
+from tenure._host.attached.local_front import GIVE_UP, exchange
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
 from tenure._process.greenlets import gevent_monkey

@@ -1,8 +1,8 @@
 """Release on death (rule 20): the holder gives back the locks of an attached process that has ended.
 
 The process sends a pidfd of itself, and for each such lock the request that releases it. Only the pidfd proves a death:
-a closed connection does not, and a stopped process is alive (H54). A request names its claim's random number, so a late
-one frees no other holder's lock (H55). Whatever gets lost here leaves the lock to its TTL.
+a closed connection does not, and a stopped process is alive (H54). A request names its acquisition's random number, so
+a late one frees no other holder's lock (H55). Whatever gets lost here leaves the lock to its TTL.
 """
 
 from __future__ import annotations

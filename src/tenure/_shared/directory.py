@@ -1,10 +1,10 @@
 """`SharedDirectory`: where the processes of a machine find the holder of a member, or choose one.
 
-The holder has the *claim*, an `flock` on the directory itself, from before it opens the member until after it has
-closed it. Only the process with the claim touches `member.sock`. The data has a lock of its own, which also keeps out
-processes that do not share. Each attached process has a read lock on the directory, by which a new one learns that
-the member is about to be taken over. The lock covers one byte, whose offset is the *generation* of the holder that
-the process was attached to last. So a new holder learns whether all processes have returned.
+The holder has the *holder lock*, an `flock` on the directory itself, from before it opens the member until after it has
+closed it. Only the process with the holder lock touches `member.sock`. The data has a lock of its own, which also keeps
+out processes that do not share. Each attached process has a read lock on the directory, by which a new one learns that
+the member is about to be taken over. The lock covers one byte, whose offset is the *generation* of the holder that the
+process was attached to last. So a new holder learns whether all processes have returned.
 """
 
 from __future__ import annotations
@@ -62,14 +62,14 @@ class SharedDirectory:
         message = f"cannot share {self.path}: {error.strerror or error}{owner_of(self.path / SOCKET, error.errno)}"
         return StorageError(message, path=str(self.path), errno=error.errno)
 
-    def claim(self) -> Descriptor | None:
-        """Take the claim, unless another process has it. It lasts until all copies of the result are closed."""
-        claim = open_directory(self.path, self.identity)
+    def take_holder_lock(self) -> Descriptor | None:
+        """Take the holder lock, unless another process has it. It lasts until all copies of the result are closed."""
+        holder_lock = open_directory(self.path, self.identity)
         try:
-            fcntl.flock(claim, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(holder_lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             return None
-        return claim
+        return holder_lock
 
     def mark_attached(self, generation: int | None) -> None:
         """Tell other processes that this one would take the member over; with None, that it would not."""
@@ -127,9 +127,11 @@ def new_generation() -> int:
     return NO_GENERATION + 1 + (int.from_bytes(os.urandom(8)) >> 4)
 
 
-def have_all_returned(claim: Descriptor, generation: int) -> bool:
+def have_all_returned(holder_lock: Descriptor, generation: int) -> bool:
     """Whether no process is left that has yet to attach to this generation's holder."""
-    return all(file_lock(claim, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, one) == fcntl.F_UNLCK for one in all_but(generation))
+    return all(
+        file_lock(holder_lock, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, one) == fcntl.F_UNLCK for one in all_but(generation)
+    )
 
 
 def all_but(generation: int) -> list[tuple[int, int]]:

@@ -34,11 +34,11 @@ def await_ending_keeper(path: str | os.PathLike[str]) -> None:
 def may_be_ending(directory: SharedDirectory) -> bool:
     if directory.has_attached():
         return False
-    if (connection := directory.connect()) is None:  # a holder has the claim until it has closed the member
-        claim = directory.claim()
-        if claim is not None:
-            claim.close()
-        return claim is None
+    if (connection := directory.connect()) is None:  # a holder has the holder lock until it has closed the member
+        holder_lock = directory.take_holder_lock()
+        if holder_lock is not None:
+            holder_lock.close()
+        return holder_lock is None
     with connection:
         connection.settimeout(ANSWER_S)
         try:

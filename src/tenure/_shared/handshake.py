@@ -35,7 +35,7 @@ def shake_hands(
 ) -> tuple[dict[str, Any], list[Descriptor]]:
     """Return the holder's handshake reply and its descriptors. Raises `ConnectionError` if the holder ends meanwhile.
 
-    If `_host/greeter.pyx` has answered in its place, the holder's own welcome still arrives on `connection` later.
+    If `_host/attached/greeter.pyx` has answered in its place, the holder's welcome still arrives on `connection` later.
     """
     send(connection, ("attach", (), {"protocol": PROTOCOL, **guest}))
     deadline = time.monotonic() + limit_s

@@ -58,18 +58,18 @@ def tenant_for(directory: SharedDirectory, arguments: Mapping[str, Any], channel
 
 
 class Holder:
-    """The member, in the process that has the claim on its directory.
+    """The member, in the process that has the holder lock on its directory.
 
     Attributes:
         tenant: runs the member, or the copy of a store in PostgreSQL.
         closing: whether it has begun to end. Once this is set, it hands nothing over by itself.
     """
 
-    def __init__(self, directory: SharedDirectory, claim: Descriptor, plan: Plan) -> None:
-        """Open the member, and own `claim`."""
+    def __init__(self, directory: SharedDirectory, holder_lock: Descriptor, plan: Plan) -> None:
+        """Open the member, and own `holder_lock`."""
         self.closing = False
         self._directory = directory
-        self._claim = claim
+        self._holder_lock = holder_lock
         self._generation = new_generation()
         self._builds = {this_build()}
         self._pid = os.getpid()
@@ -85,7 +85,7 @@ class Holder:
         try:
             self._start_by(plan)
         except BaseException:
-            claim.close()
+            holder_lock.close()
             raise
 
     def _start_by(self, plan: Plan) -> None:
@@ -273,7 +273,7 @@ class Holder:
     def _next_plan(self) -> Plan | None:
         """A process that has not returned after a takeover may have the present arguments."""
         plan = next_plan(self._running, list(self._guests.values()))
-        return plan if plan is not None and have_all_returned(self._claim, self._generation) else None
+        return plan if plan is not None and have_all_returned(self._holder_lock, self._generation) else None
 
     def _candidates(self) -> list[Guest]:
         """The processes that could start the next keeper."""
@@ -300,7 +300,7 @@ class Holder:
             logger.exception("the member of %s has not stopped", self._directory.path)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """End the member, release the claim, and then tell the attached processes, one of which takes over."""
+        """End the member, release the holder lock, and then tell the attached processes, one of which takes over."""
         with self._changed:
             self.closing = True
         with self._ending:
@@ -309,7 +309,7 @@ class Holder:
             self._entrance.wake()
             self._acceptor.join()
             try:
-                with contextlib.closing(self._claim), self._resources:
+                with contextlib.closing(self._holder_lock), self._resources:
                     self._entrance.close()
                     self.tenant.close_endpoints()
                     if graceful:

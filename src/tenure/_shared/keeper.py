@@ -67,7 +67,7 @@ class Keeper(Holder):
     """A holder that ends when no process needs it, or when another keeper would serve them better."""
 
     def __init__(self, starter: socket.socket, directory: SharedDirectory) -> None:
-        plan, (claim, *server) = receive(starter)
+        plan, (holder_lock, *server) = receive(starter)
         self._server = next(iter(server), None)
         self._idle_until = math.inf  # set when the last process leaves
         self._starter = starter
@@ -75,7 +75,7 @@ class Keeper(Holder):
         self._service = this_service()
         self._terminated_at: float | None = None
         self._witnesses: set[socket.socket] | None = None  # the processes that were attached when the member failed
-        super().__init__(directory, claim, Plan.from_plain(plan))
+        super().__init__(directory, holder_lock, Plan.from_plain(plan))
         self.serve(starter)
 
     def _introduction(self) -> dict[str, Any]:
@@ -159,7 +159,7 @@ class Keeper(Holder):
         if not has_files(this_build()) and any(has_files(guest.build) for guest in candidates):
             return "the files of its keeper were deleted"
         is_obsolete = all(guest.build not in (None, *self._builds) for guest in self._guests.values())
-        if candidates and is_obsolete and have_all_returned(self._claim, self._generation):
+        if candidates and is_obsolete and have_all_returned(self._holder_lock, self._generation):
             return "no attached process runs the same installation of tenure as its keeper"
         return super()._reason_to_leave()
 

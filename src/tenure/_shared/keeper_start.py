@@ -1,8 +1,8 @@
-"""Starts the keeper, in the process that has the claim on the directory.
+"""Starts the keeper, in the process that has the holder lock on the directory.
 
-That process sends the claim and the member's arguments to the keeper's standard input, a socket, and then attaches over
-that socket. So no password appears in a command line, and a keeper never waits for a first client. The keeper has its
-starter's environment and working directory, so that relative paths keep their meaning.
+That process sends the holder lock and the member's arguments to the keeper's standard input, a socket, and then
+attaches over that socket. So no password appears in a command line, and a keeper never waits for a first client. The
+keeper has its starter's environment and working directory, so that relative paths keep their meaning.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ __all__ = ["start_keeper"]
 logger = get_logger("tenure.sharing")
 
 
-def start_keeper(directory: SharedDirectory, claim: Descriptor, plan: Plan, *, outlives: bool) -> socket.socket:
+def start_keeper(directory: SharedDirectory, holder_lock: Descriptor, plan: Plan, *, outlives: bool) -> socket.socket:
     """Start a keeper and return a connection to it, which ends if it cannot open the member.
 
     If it `outlives` its processes, this process's parent counts as their server.
@@ -52,7 +52,7 @@ def start_keeper(directory: SharedDirectory, claim: Descriptor, plan: Plan, *, o
             with contextlib.suppress(RuntimeError):  # this interpreter is exiting, so another process reaps it
                 threading.Thread(target=reap, args=(process, directory.path), name="tenure-keeper", daemon=True).start()
         server = pidfd_of_parent() if outlives else None
-        send(ours, plan.plain(), [one.fileno() for one in (claim, server) if one is not None])
+        send(ours, plan.plain(), [one.fileno() for one in (holder_lock, server) if one is not None])
     except BaseException:
         ours.close()
         private_end.close()

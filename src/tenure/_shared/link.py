@@ -1,9 +1,9 @@
 """`Link`: keeps a process attached to the member of a directory, whichever process holds it.
 
-A thread attaches, waits for the holder's end, and attaches again. If it finds no holder, it takes the claim: a process
-that opens the store then holds the member itself, unless the keeper comes first (rule 18). One that has lost its holder
-starts the keeper. That happens even if no call is waiting, since the group needs its member. All stores of one
-directory in a process share one link, which reports their arguments to the holder.
+A thread attaches, waits for the holder's end, and attaches again. If it finds no holder, it takes the holder lock: a
+process that opens the store then holds the member itself, unless the keeper comes first (rule 18). One that has lost
+its holder starts the keeper. That happens even if no call is waiting, since the group needs its member. All stores of
+one directory in a process share one link, which reports their arguments to the holder.
 
 uWSGI's master may have no thread, so it can neither hold the member nor wait for the holder's end. It starts the keeper
 at once, and its callers do the thread's work. gunicorn's main process starts the keeper at once if gevent has patched
@@ -55,6 +55,7 @@ logger = get_logger("tenure.sharing")
 POLL_S = 0.005  # while another process opens or closes the member
 RETRY_S = 0.5  # after the member could not be opened
 TURNED_AWAY_S = 0.1
+LAST_STEPS_S = 0.1  # of a thread whose function has returned
 YIELD_S = 2.0  # for which a process leaves a takeover to better suited ones; they may all be stopped
 HANDSHAKE_S = 120.0  # for which a caller waits for a holder's handshake reply; a keeper loads the data first
 
@@ -100,7 +101,7 @@ class Link:
         self._reported: list[Request] = []
         self._reporting = new_mutex()
         self._farewell: Mapping[str, Any] = {}
-        self._claims_from = 0.0
+        self._takes_over_from = 0.0
         self.keeper_first = keeper_first
         self._is_starved = starves_greenlets()
         self._wants_keeper = keeper_first or bool(handshake) or is_uwsgi_master() or self._is_starved
@@ -217,7 +218,7 @@ class Link:
         self._farewell = attachment.farewell
         if not self._farewell and attachment.handshake.get("is_keeper"):
             self._farewell = {"reason": f"its keeper, process {attachment.handshake['pid']}, has ended unexpectedly"}
-        self._claims_from = time.monotonic() + (YIELD_S if self._farewell.get("yields") else 0)
+        self._takes_over_from = time.monotonic() + (YIELD_S if self._farewell.get("yields") else 0)
 
     def _note(self, last_error: Exception) -> None:
         if self.handshake and not self.closed and str(last_error) != str(self.last_error):
@@ -233,24 +234,24 @@ class Link:
         if (connection := self.directory.connect()) is not None:
             return self._attach(connection, pid_of(connection))
         self.delay = ""
-        if time.monotonic() < self._claims_from:
+        if time.monotonic() < self._takes_over_from:
             return None
-        if (claim := self.directory.claim()) is None:
+        if (holder_lock := self.directory.take_holder_lock()) is None:
             self._yields_until = None
             return None
         if self._yields():
-            claim.close()
+            holder_lock.close()
             return None
         if self._wants_keeper:
             self._wants_keeper = False
-            with contextlib.closing(claim):  # if the keeper fails, the claim is free only once it has gone
+            with contextlib.closing(holder_lock):  # if the keeper fails, the holder lock is free only once it has gone
                 if reason := self._farewell.get("reason"):
                     logger.warning("the member of %s is opened again, since %s", self.directory.path, reason)
-                return self._start_keeper(claim)
+                return self._start_keeper(holder_lock)
         self.opening = True
         try:
             self.directory.mark_attached(None if is_uwsgi_master() else NO_GENERATION)  # the holder must wait for it
-            self._holder = Holder(self.directory, claim, self._plan())
+            self._holder = Holder(self.directory, holder_lock, self._plan())
         finally:
             self.opening = False
         return None
@@ -272,9 +273,9 @@ class Link:
             self._yields_until = time.monotonic() + YIELD_S
         return time.monotonic() < self._yields_until
 
-    def _start_keeper(self, claim: Descriptor) -> Attachment | None:
+    def _start_keeper(self, holder_lock: Descriptor) -> Attachment | None:
         try:
-            connection = start_keeper(self.directory, claim, self._plan(), outlives=self.keeper_first)
+            connection = start_keeper(self.directory, holder_lock, self._plan(), outlives=self.keeper_first)
             self.opening = not self.handshake  # `open` waits while the data is loaded
             attachment = self._attach(connection, None)
         except OSError as error:
@@ -351,10 +352,18 @@ class Link:
                     self._connection.settimeout(limit_s)
             self._run()
             return
-        self._thread.join(limit_s)
+        self._join(limit_s)
         if self._connection is not None:  # a stopped holder does not answer
             hang_up(self._connection)
-        self._thread.join()
+        self._join(None)
+
+    def _join(self, limit_s: float | None) -> None:
+        """Wait for the thread's end, also in a signal handler that has interrupted this very wait.
+
+        Before Python 3.13, `join` takes a lock that the thread has left, and a handler may run before it is released.
+        The thread is no longer listed by then.
+        """
+        self._thread.join(limit_s if self._thread in threading.enumerate() else LAST_STEPS_S)
 
 
 class Links:

@@ -18,7 +18,7 @@ from tenure._api.commands import outcome
 from tenure._api.monitor import Monitor, Overview
 from tenure._api.repetitions import as_repetition
 from tenure._api.sessions import REPEATED_S
-from tenure._host.local_front import CALL, FENCE
+from tenure._host.attached.local_front import CALL, FENCE
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.signals import is_from_signal_handler
@@ -27,7 +27,7 @@ from tenure._shared.link import POLL_S, links_of_process
 from tenure._shared.messages import ERROR, check_plain, receive, send, unframed
 from tenure.config import check_seconds, checked_config, refuse, timeout_seconds
 from tenure.engine._arguments import IDENTITY, differences
-from tenure.engine._directory.cluster_name import cluster_uuid
+from tenure.engine._directory.cluster_name import UNNAMED, cluster_uuid
 from tenure.engine._runtime.outcome import OK, Call, Code, Outcomes, failure_name, given_up, is_transient, timed_out
 from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
 
@@ -91,6 +91,14 @@ class SocketBackend(Backend):
     def monitor(self) -> SocketMonitor:
         """See `Backend`."""
         return SocketMonitor(self)
+
+    @property
+    def data_scope(self) -> tuple[str, ...]:
+        """See `MemberBackend`."""
+        given = self._link.handshake["arguments"]
+        cluster = str(cluster_uuid(given.get("cluster", UNNAMED)))
+        is_alone = {given.get("member_id", 1), *given.get("members", ())} == {1}
+        return (cluster, str(self._link.directory.path)) if is_alone else (cluster,)
 
     def link(self) -> Link:
         """Return this process's link. Raises `Closed`."""

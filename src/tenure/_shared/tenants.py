@@ -7,8 +7,8 @@ import dataclasses
 import time
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
-from tenure._host.exporter import Exporter
-from tenure._host.local_front import LocalFrontEnd
+from tenure._host.attached.exporter import Exporter
+from tenure._host.attached.local_front import LocalFrontEnd
 from tenure._process.fork_gate import delaying_forks
 from tenure._shared import deaths
 from tenure.engine._arguments import MemberArguments
@@ -42,7 +42,7 @@ ENGINE_CHANGES = {
     "transfer_leadership",
 }
 
-RELEASE_S = 0.5  # a dying holder may lose its claim a moment before its lock on the data
+RELEASE_S = 0.5  # a dying holder may lose the holder lock a moment before its lock on the data
 RETRY_S = 0.02
 LAST_WORD_S = 0.25  # the longest that the end of a holder waits for the group
 

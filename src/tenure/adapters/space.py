@@ -147,7 +147,7 @@ class StoreSpace:
 
     @property
     def healthy(self) -> bool:
-        """Whether this member takes part and knows a leader, as `/health` says."""
+        """Whether this member can serve, as `/health` says."""
         return healthy(self._owner.engine)
 
     def instant(self, *, consistent: bool = True) -> Reader | None:

@@ -6,7 +6,7 @@ __all__ = ["split_address"]
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """The host and the port of "host:port"; an IPv6 address is written in brackets.
+    """Split "host:port" into the host and the port. An IPv6 address is written in brackets.
 
     Raises:
         ValueError: the address is invalid.

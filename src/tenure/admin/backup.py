@@ -31,14 +31,14 @@ OLDER_MEMBER = "this member runs a release without backups: stop a member and co
 
 
 class ResponseBody(io.RawIOBase):
-    """The body of a response that may take as long as it keeps making progress."""
+    """A response body without an overall time limit: each write renews the request's deadline."""
 
     def __init__(self, handler: BaseHTTPRequestHandler, allow: Callable[[float], None]) -> None:
         self._handler = handler
         self._allow = allow
 
     def writable(self) -> bool:
-        """Always."""
+        """Return True: the body is always writable."""
         return True
 
     def write(self, data: Any) -> int:
@@ -96,12 +96,12 @@ def receive(chunks: Iterator[bytes], file: IO[bytes]) -> Manifest:
     file.seek(0)
     file.truncate()
     file.writelines(chunks)
-    file.flush()  # a full disk is not the member's fault
+    file.flush()  # so that a full local disk is not reported as a bad download
     return verify(file, "the download", "see the member's log")
 
 
 def download(address: str, timeout_s: float, token: str | None, tls: ssl.SSLContext | None) -> Iterator[bytes]:
-    """The bytes of one member's backup."""
+    """Yield the chunks of one member's backup."""
     headers = {"Content-Type": "application/json"} | ({} if token is None else {"Authorization": f"Bearer {token}"})
     try:
         # A member may be silent for minutes while it takes a snapshot, so first see whether it answers at all.

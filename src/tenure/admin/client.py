@@ -52,7 +52,7 @@ def ask_status(
 
 
 def connection_to(address: str, timeout: float, tls: ssl.SSLContext | None) -> http.client.HTTPConnection:
-    """A connection to an admin endpoint, which opens on first use; by HTTPS with `tls`."""
+    """Return a connection to an admin endpoint, which opens on first use. With `tls`, it uses HTTPS."""
     host, port = split_address(address)
     timeout = min(timeout, LONGEST_S)
     if tls is None:
@@ -70,7 +70,7 @@ def exchange(
     token: str | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> tuple[int, dict[str, Any]]:
-    """One request and the JSON object that answers it, whatever its status; by HTTPS with `tls`.
+    """Send one request, and return the HTTP status and the decoded JSON object. With `tls`, it uses HTTPS.
 
     Raises:
         ConnectionError: the connection failed or broke before the request had left.
@@ -198,7 +198,8 @@ class AdminClient:
                 return checked_answer(address, status, answer)
             except NotLeader as error:
                 leader = error.details.get("admin")
-                if request is not None and "target" in error.details:  # keeps leaders away from the member asked
+                # the new leader must not be the member that was asked first
+                if request is not None and "target" in error.details:
                     request = {**request, "target": error.details["target"]}
                 if not isinstance(leader, str):
                     last_error = error

@@ -46,7 +46,7 @@ JSON_SPACE = b" \t\r\n"
 
 
 def groups_of_member(coordinator: Coordinator) -> Groups:
-    """The ways to the member's key-value store, in every group of its host."""
+    """Return a backend for the member's key-value store in each group of its host."""
     if not isinstance(coordinator._machine, KeyValueMachine):
         raise wire.HttpRefusal("This member runs a custom state machine, which has no keys.", http_code="forbidden")
     if (share := getattr(coordinator.engine, "_share", None)) is not None:
@@ -57,24 +57,25 @@ def groups_of_member(coordinator: Coordinator) -> Groups:
 
 
 def inspect_now(groups: Groups) -> Inspection:
-    """Look at a store within the time of one request."""
+    """Return an inspection of all groups of a store. Each group has `ASKING_S` to answer."""
     parts = [inspect(backend, now_s() + ASKING_S) for backend in groups.backends]
     replicas = [part for part in parts if isinstance(part, ReplicaInspection)]
     return MergedInspection(replicas) if replicas else parts[0]
 
 
 def backend_with(groups: Groups, key: bytes, database: int = 0) -> Backend:
-    """The group whose copy of `key` the page lists."""
+    """Return the backend of the group whose copy of `key` the page lists."""
     if groups.sole is None and isinstance(inspection := inspect_now(groups), MergedInspection):
         return groups.backends[inspection.group_with(key, database)]
     return groups.backends[0]
 
 
 def list_service(groups: Groups, request: Mapping[str, Any]) -> dict[str, Any]:
-    """All that the page shows of the service, and the group's date in seconds."""
+    """List the schedules, settings, limits and locks for the page, with the group's time in seconds."""
     wire.fields(request)
     inspection = inspect_now(groups)
-    # First: without a replica the locks are read once, and must be newer than the record of a run that has just begun.
+    # List the schedules first. Without a replica, the locks are read only once, and that reading must be newer than the
+    # record of a run that has just begun.
     schedules = service.list_schedules(inspection)
     # A settings object reads all its keys in the group that it was declared in, whichever group owns them.
     parts = inspection.parts if isinstance(inspection, MergedInspection) else [inspection]
@@ -106,7 +107,7 @@ def list_keys(groups: Groups, request: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def key_json(key: Mapping[str, Any], *, is_secret: bool) -> dict[str, Any]:
-    """A row of the listing, from what `Snapshot.describe` says."""
+    """Build a row of the listing from a result of `Snapshot.describe`."""
     type, value = TYPES[key["type"]], key["value"]
     whole_name, whole_value = len(key["key"]) == key["key_size"], len(value) == key["size"]
     row = {"name": readable(key["key"]) + ("" if whole_name else "…"), "type": type, "ttl_ms": key["ttl_ms"]}
@@ -124,7 +125,7 @@ def key_json(key: Mapping[str, Any], *, is_secret: bool) -> dict[str, Any]:
 
 
 def element_bytes(type: str, key: bytes, value: bytes) -> bytes:
-    """What users see of one element of a collection."""
+    """Return the part of a collection's element that the page shows."""
     if type == "hash":
         return key + b": " + value
     return value if type == "list" else key
@@ -136,7 +137,7 @@ def flag_json(key: bytes, value: bytes) -> dict[str, Any]:
 
 
 def text_field(request: Mapping[str, Any], field: str) -> bytes:
-    """A string of the request as UTF-8; empty if it is missing."""
+    """Return a string field of the request as UTF-8; empty if the field is missing."""
     found = request.get(field, "")
     if not isinstance(found, str):
         raise InvalidArgument(f"{field}: must be a string", field=field)
@@ -144,7 +145,7 @@ def text_field(request: Mapping[str, Any], field: str) -> bytes:
 
 
 def number_field(request: Mapping[str, Any], field: str, limit: int) -> int:
-    """An integer of the request that is below `limit`; 0 if it is missing."""
+    """Return an integer field of the request, which must be below `limit`; 0 if the field is missing."""
     found = request.get(field, 0)
     if isinstance(found, bool) or not isinstance(found, int) or not 0 <= found < limit:
         raise InvalidArgument(f"{field}: must be an integer from 0 to {limit - 1}", field=field)
@@ -152,7 +153,7 @@ def number_field(request: Mapping[str, Any], field: str, limit: int) -> int:
 
 
 def hex_field(request: Mapping[str, Any], field: str) -> bytes:
-    """A name of the request, which may be any bytes."""
+    """Decode a field that holds a name in hexadecimal, since a name may be any bytes."""
     try:
         return bytes.fromhex(request[field])
     except (KeyError, TypeError, ValueError):

@@ -1,8 +1,10 @@
 """`MemberControl`: the operations that a running member offers to operators, one method for each.
 
-It turns a checked request into a call of the engine and its result into JSON; errors pass through.
-Any thread may call it. Only a few operations run at a time, so that they never delay status and metrics. It
-knows admin addresses, which the group itself does not: from the settings, and from members that were added through it.
+Each method turns a checked request into a call of the engine, and the result into JSON. Errors pass through. Any thread
+may call the methods. Only a few operations run at a time, so that they never delay status and metrics.
+
+The group does not store admin addresses. `MemberControl` learns them from the settings, and from the requests that add
+members through it.
 """
 
 from __future__ import annotations
@@ -49,7 +51,7 @@ class MemberControl:
             admins: admin addresses of members, by id, as far as the settings know them.
             places: admin addresses by peer address, since a member that lost its disk returns at the same address under
                 a new id.
-            cluster: what a host that joins must know: see `tenure.cli.join`.
+            cluster: returns the invitation for a joining host: see `tenure.cli.join`.
         """
         self._engine = engine
         self._host = cast("NativeEngine", engine) if len(getattr(engine, "groups", ())) > 1 else None
@@ -161,7 +163,7 @@ class MemberControl:
         return known
 
     def addresses(self) -> dict[str, dict[str, Any]]:
-        """The `members` of a report: the addresses of each and whether it votes, by id."""
+        """Return the `members` field of a report: by id, each member's addresses and whether it votes."""
         admins = self.admins
         return {
             str(one.id): {"peer": one.address, "redis": None, "admin": admins.get(one.id), "voter": one.voter}

@@ -1,7 +1,7 @@
 """The changes that the admin page makes: it switches a flag, edits a setting, asks for a run, and revokes a lock.
 
-None overwrites what has changed since the page listed it. Each is logged with the client's address, but without a value
-that may be a secret. Any thread.
+No change overwrites data that has changed since the page listed it. Each change is logged with the client's address,
+but without any value that may be a secret. Any thread may call these functions.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from tenure._api import reads
 from tenure._api.codec import encode, transaction
 from tenure._api.commands import left_of, outcome
-from tenure._api.locks.claims import is_listed
+from tenure._api.locks.acquisitions import is_listed
 from tenure._api.locks.revocation import MAX_TOKEN, revoke
 from tenure._api.schedules.records import RECORDS
 from tenure._api.schedules.run_now import request_run
@@ -90,7 +90,7 @@ def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dic
 
 
 def ask_for_run(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
-    """Have a process that takes part in a schedule make one more run."""
+    """Request an extra run of a schedule, which one of the schedule's processes then makes."""
     wire.fields(request, "id")
     name = hex_field(request, "id")
     logger.info("%s asks for a run of the schedule %r", client, name, extra={"event": "run_asked", "who": client})

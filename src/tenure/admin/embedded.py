@@ -29,10 +29,12 @@ __all__ = ["coordinators_of", "report_of", "start_admin", "start_endpoint"]
 
 
 def coordinators_of(source: object) -> tuple[Coordinator, ...]:
-    """Return the coordinator of each group behind a store or a coordinator; none if its member is elsewhere or shared.
+    """Return the coordinator of each group behind a store or a coordinator.
+
+    The result is empty if the store's member is in another process, or is shared.
 
     Raises:
-        InvalidArgument: its groups are not those of one engine, so no single member can report on them.
+        InvalidArgument: the groups are not those of one engine, so no single member can report on them.
     """
     if isinstance(source, Coordinator):
         return (source,)
@@ -73,7 +75,7 @@ def report_of(coordinator: Coordinator, control: MemberControl | None = None) ->
 
 
 def invitation_from(engine: Engine) -> dict[str, Any]:
-    """Only tenure's own engine can be joined by a command."""
+    """Return the invitation for a joining host. It is empty for a foreign engine, which no command can join."""
     return invitation_of(engine.cluster, engine.directory, engine.config) if isinstance(engine, NativeEngine) else {}
 
 
@@ -87,7 +89,7 @@ def start_endpoint(
     admins: Mapping[int, str],
     places: Mapping[str, str] | None = None,
 ) -> AdminServer:
-    """See `serve` for the arguments, and `MemberControl` for `places`."""
+    """Start a member's admin endpoint. See `serve` for the arguments, and `MemberControl` for `places`."""
     coordinator.check()
     engine = coordinator.engine
     host, port = resolve_listen_address("admin", address)

@@ -1,7 +1,7 @@
-"""`GroupView`: the reports of all members, gathered by one of them for its page.
+"""`GroupView`: one member gathers the reports of all members for its admin page.
 
-Other members are asked for /status only while the page is open. Each has at most one request under way, whose answer
-all viewers share, and a member that hangs delays the page by less than a second.
+Other members are asked for /status only while the page is open. At most one request to each member is in flight, and
+all viewers share its answer. A member that hangs delays the page by less than a second.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class RemoteReport:
         self._idle.set()
 
     def refresh(self) -> None:
-        """Ask again in the background, unless that was just done. One thread at a time."""
+        """Request a new report in the background, unless a request is in flight or recent. One thread at a time."""
         if self._idle.is_set() and time.monotonic() - self._asked >= REUSE_S:
             idle = threading.Event()
             threading.Thread(target=self._ask, args=(idle,), name="tenure-admin-peer", daemon=True).start()
@@ -65,7 +65,7 @@ class RemoteReport:
             idle.set()
 
     def latest(self) -> dict[str, Any] | str:
-        """The report, or why there is none. It is marked `overdue` if a newer one should have come."""
+        """Return the report, or a text that says why there is none. The report is `overdue` if a newer one is late."""
         on_time = self._idle.wait(max(0.0, self._asked + WAIT_S - time.monotonic()))
         if time.monotonic() - self._answered >= STALE_S:
             return f"{self._address} has not answered yet"
@@ -74,7 +74,7 @@ class RemoteReport:
 
 
 class GroupView:
-    """What one member can learn about its group. Any thread may call it."""
+    """Gathers the reports of a group's members. Any thread may call it."""
 
     def __init__(self, report: MemberReport, control: MemberControl | None, *, https: bool) -> None:
         self._report = report
@@ -85,7 +85,10 @@ class GroupView:
         self._remotes: dict[str, RemoteReport] = {}
 
     def current(self, *, shows_names: bool = False) -> dict[str, Any]:
-        """Each member with its `report` or the reason why that is `missing`, and the group's problems as sentences."""
+        """Return the group's state for the page: its members, its problems as sentences, and its lapses.
+
+        Each member has either a `report`, or the reason why the report is `missing`.
+        """
         own = status_for(self._report, shows_names=shows_names)
         own_id = own["member_id"]
         members: dict[int, dict[str, Any]] = {own_id: {"id": own_id}}
@@ -106,7 +109,7 @@ class GroupView:
             elif (answer["member_id"], answer.get("cluster", own["cluster"])) != (one["id"], own["cluster"]):
                 one["missing"] = f"From here, its admin address {one['admin']} leads to another member."
             else:
-                # Over loopback, that member has shown this one what the viewer may not be allowed to see.
+                # Over loopback, the other member includes names that this viewer may not be allowed to see.
                 one["report"] = {name: value for name, value in answer.items() if name not in WITH_NAMES}
         reports = [one["report"] for one in members.values() if "report" in one]
         stopped = [f"member {one['member_id']} has stopped: {one['failure']}" for one in reports if one.get("failure")]

@@ -1,7 +1,7 @@
-"""Operations that cover every group of a host: moving leaders, and taking snapshots. Any thread.
+"""Operations that cover every group of a host: moving leaders, and taking snapshots. Any thread may call them.
 
-Only a group's leader can hand it over. So a host moves the groups that it leads. If more must move, it raises
-`NotLeader` with a host that leads some of them, and the client repeats its request there.
+Only a group's leader can transfer its leadership, so a host moves only the groups that it leads. If more groups must
+move, the host raises `NotLeader` and names a host that leads some of them. The client repeats its request there.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Leaders:
         self._deadline = deadline_of(timeout_s)
 
     def current(self) -> list[int]:
-        """Return the leader of each group. It waits for elections."""
+        """Return the leader of each group, waiting for elections to finish."""
         return [group.wait_for_leader(timeout=left_of(self._deadline)) for group in self._engine.groups]
 
     def gather(self, target: int) -> None:
@@ -49,9 +49,10 @@ class Leaders:
             raise self._ask(*others.most_common(1)[0])
 
     def give_up(self) -> None:
-        """Hand over every group that this host leads. If one other host leads them all, that one is meant.
+        """Hand over every group that this host leads.
 
-        This host may be about to be paused. So the error names a third one as `target`, for the repeated request.
+        If one other host leads all groups, the request is for that host, so raise `NotLeader`. The error names a third
+        host as `target` for the repeated request, because this host may be about to be paused.
         """
         leaders = Counter(self.current())
         if len(leaders) == 1 and self._own_id not in leaders:
@@ -62,7 +63,7 @@ class Leaders:
         self._move(dict.fromkeys(self._own_groups()))
 
     def spread(self) -> None:
-        """Move as few leaders as it takes until the voters that can be reached differ by at most one group."""
+        """Move as few leaders as possible, until the reachable voters lead equally many groups, give or take one."""
         voters = self._reached_voters()
         leaders, targets = self.current(), {}
         counts = Counter(leaders)
@@ -85,11 +86,11 @@ class Leaders:
         return [number for number, leader in enumerate(self.current()) if leader == self._own_id]
 
     def _move(self, targets: Mapping[int, int | None]) -> None:
-        """`targets` has the new leader by group; None: the most suitable."""
+        """Transfer leadership. `targets` maps a group's number to its new leader; None picks the most suitable."""
         groups = self._engine.groups
 
         def move(number: int) -> None:
-            with contextlib.suppress(NotLeader):  # an election was faster
+            with contextlib.suppress(NotLeader):  # an election has already replaced this leader
                 groups[number].transfer_leadership(targets[number], timeout=left_of(self._deadline))
 
         for_each(move, targets)

@@ -1,6 +1,7 @@
-"""What a host with several groups adds to a member's report, and the sums over its groups.
+"""The extra report fields of a host with several groups, and the sums over its groups.
 
-A report's term, leader, indexes and lease stay those of the first group, and `groups` has them for each.
+A report's top-level term, leader, indexes and lease are those of the first group. The field `groups` has them for every
+group.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ NAMED_GROUPS = 8
 
 
 def groups_json(groups: Sequence[GroupEngine]) -> dict[str, Any]:
-    """The fields of a report that differ from those of the first group. A host has failed if any group has."""
+    """Return the report fields that cover all groups. If any group has failed, the host's state is failed."""
     statuses = [group.status() for group in groups]
     counters = dict(statuses[0].counters)
     counters |= {name: sum(one.counters[name] for one in statuses) for name in SUMMED & counters.keys()}

@@ -1,4 +1,4 @@
-"""What a running member tells a host that wants to join its cluster, besides the membership."""
+"""The invitation: the data, besides the membership, that a member gives a host that wants to join its cluster."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ __all__ = ["NOT_SHARED", "SHARE_MARK", "invitation_of"]
 
 # Settings that concern only one machine, or that each operator must choose explicitly.
 NOT_SHARED = frozenset({"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", "secret", *CREDENTIAL_FILES})
-# A host of an earlier release refuses these names, so an invitation has them only if they are used.
+# A host of an earlier release refuses these settings, so an invitation omits them while they have these defaults.
 NEWER_DEFAULTS = (("eviction_policy", "noeviction"), ("evictable_databases", ()), ("apply_limit_s", 10.0))
-# An earlier release would take a group for a whole store. It refuses an invitation with this unknown setting.
+# Marks a group that holds only part of a store. An earlier release would mistake that group for a whole store, but it
+# refuses an invitation with this unknown setting.
 SHARE_MARK = "group"
 
 
@@ -30,7 +31,7 @@ def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Confi
 
     Args:
         cluster: the cluster's name, or its UUID.
-        directory: the member's: it records the cluster's initial configuration.
+        directory: the member's directory, which records the cluster's initial configuration.
         config: the member's settings, from which the new host copies the shared ones.
 
     Raises:

@@ -46,7 +46,7 @@ class Ring:
 
 
 def at_rank(ordered: list[int], share: float) -> int:
-    """The smallest value that at least `share` of them do not exceed."""
+    """Return the percentile: the smallest value that at least `share` of the values do not exceed."""
     return ordered[max(0, math.ceil(share * len(ordered)) - 1)]
 
 
@@ -70,7 +70,7 @@ class Latencies:
 
 
 class LeaseReadProbe:
-    """A histogram of lease reads that are made only to be timed: timing a real one would cost more than the read."""
+    """Times test reads of the lease for a histogram. Timing a real read would cost more than the read itself."""
 
     def __init__(self, try_lease_read: Callable[[], int | None]) -> None:
         self._try_lease_read = try_lease_read

@@ -1,6 +1,6 @@
-"""The metrics in a member's report, apart from those of the service that uses it.
+"""Converts a member's report to metrics. The service's metrics are in `tenure._observation.metrics`.
 
-The names are part of the interface: they may be added to, never changed.
+Metric names are part of the interface: new ones may be added, but existing ones never change.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ REDIS = {
 
 
 def member_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
-    """A metric is left out if the report has nothing about it."""
+    """Yield a member's metrics. A metric is omitted if the report lacks its field."""
     parts = (
         state_metrics,
         group_metrics,

@@ -1,7 +1,7 @@
 """`Page`: the files of the admin page, the requests that it makes, and the access rules for stored data.
 
-The state of the group is as public as /status. Stored data needs the admin token. Without a token it is shown only to
-this machine, never to a web site that is open in its browser, and cannot be changed; see
+The state of the group is as public as /status. Stored data needs the admin token. If the endpoint has no token, stored
+data is read-only and is shown only to this machine, never to another web site in its browser. See
 docs/internals/design/0015-admin-page.md.
 """
 
@@ -86,15 +86,18 @@ class Page:
         return self._view(shows_names=shows_names) | {"needs_token": self._has_token}
 
     def check_source(self, headers: Message) -> None:
-        """Refuse a request for stored data that comes from the wrong place. The server checks the token itself."""
+        """Refuse a request for stored data from another web site or, without a token, from another machine.
+
+        The server checks the token itself.
+        """
         if headers.get("Sec-Fetch-Site", "same-origin") != "same-origin":
             raise HttpRefusal("Requests from other web sites are refused.", http_code="forbidden")
         self.check_is_local(headers, shows_data=True)
 
     def check_is_local(self, headers: Message, *, shows_data: bool) -> None:
-        """The rule of every route that a token would guard: without one, it serves only this machine.
+        """If the endpoint has no token, refuse a request to a guarded route unless it comes from this machine.
 
-        An `insecure` endpoint on another address lets every client change the group, but shows no data.
+        An `insecure` endpoint that does not listen on loopback lets every client change the group, but shows no data.
         """
         if self._has_token or (is_local_request(headers, self._name) if self._on_loopback else not shows_data):
             return
@@ -125,8 +128,8 @@ class Page:
 def is_local_request(headers: Message, own_name: str | None) -> bool:
     """Whether the request was addressed to loopback itself, by our own page or by a program that is not a browser.
 
-    The operator has chosen `own_name`. Any other name but localhost may belong to an attacker that has pointed it at
-    127.0.0.1 (DNS rebinding).
+    Besides loopback addresses and localhost, only `own_name` is accepted, because the operator has chosen it. Any other
+    name may belong to an attacker that has pointed it at 127.0.0.1 (DNS rebinding).
     """
     host = headers.get("Host", "")
     try:

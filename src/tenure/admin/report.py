@@ -1,7 +1,7 @@
-"""`MemberReport`: everything that one member says about itself, as JSON and in Prometheus' text format.
+"""`MemberReport`: a member's status, as JSON and in Prometheus' text format.
 
-Building a report asks no other member. The names in the JSON are part of the interface: they may be added to, never
-changed.
+Building a report asks no other member. The JSON field names are part of the interface: new ones may be added, but
+existing ones never change.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tenure.engine._runtime.full_store import evicted_keys, fullest
 from tenure.engine._runtime.memory_limit import limit_bytes, resident_bytes
 from tenure.engine.group import GroupEngine
 from tenure.engine.native import NativeEngine
-from tenure.engine.protocol import Notice, healthy
+from tenure.engine.protocol import Notice, State, healthy
 from tenure.errors import TenureError
 from tenure.migration.unfinished import FINISH_IT, UNFINISHED, has_unfinished_import
 
@@ -62,7 +62,7 @@ class MemberReport:
         self.coordinator = coordinator
         self._facts = dict(facts)
         self._extras = extras
-        self.further_notices: Callable[[], Iterable[Notice]] = tuple  # that the engine does not know
+        self.further_notices: Callable[[], Iterable[Notice]] = tuple  # notices from outside the engine
         self._started = time.monotonic()
         self._started_ns = now_ns()
         engine = coordinator.engine
@@ -73,7 +73,7 @@ class MemberReport:
 
     @cached_property
     def stores(self) -> Groups:
-        """The way to the key-value store of each group. Raises `HttpRefusal` if the member has another machine."""
+        """The backends of each group's key-value store. Raises `HttpRefusal` if the member runs a custom machine."""
         return groups_of_member(self.coordinator)
 
     def status(self) -> dict[str, Any]:
@@ -94,7 +94,7 @@ class MemberReport:
             status = engine.status()
             lease_remaining_ns = self.coordinator.lease_remaining_ns
             of_groups = groups_json(self._groups) if len(self._groups) > 1 else {}
-        except TenureError:  # it was closed, perhaps since the last line
+        except TenureError:  # the member was closed, perhaps just now
             return report | {"state": str(engine.state)}
         report |= {
             "state": str(status.state),
@@ -149,8 +149,12 @@ class MemberReport:
             return {}
 
     def healthy(self) -> bool:
-        """Whether this member takes part and knows a leader, in every group."""
+        """Whether this member takes part, knows a leader and is not stuck, in every group."""
         return all(map(healthy, self._groups or [self.coordinator.engine]))
+
+    def leads(self) -> bool:
+        """Whether this member leads the first group, which serves the Redis and DynamoDB clients."""
+        return self.coordinator.engine.state is State.LEADER
 
     def notices(self) -> list[dict[str, Any]]:
         """This member's current notices; none once it is closed."""
@@ -171,7 +175,7 @@ class MemberReport:
 
 
 def status_for(report: MemberReport, *, shows_names: bool) -> dict[str, Any]:
-    """Return a member's status. With `shows_names`, for a reader that may see keys, its problems have their details."""
+    """Return a member's status. `shows_names` adds the details of problems, for a client that may see keys."""
     status = report.status()
     if shows_names and "problems" in status:
         with contextlib.suppress(TenureError):  # the member was closed during the request
@@ -185,7 +189,7 @@ def notices_json(notices: Iterable[Notice]) -> list[dict[str, Any]]:
 
 
 def lapse_json(lapse: Mapping[str, Any], clock_ns: int) -> dict[str, Any]:
-    """A lapse of the lease for a report. It has ages, since other machines cannot compare this one's clock readings."""
+    """Format a lapse of the lease. It has ages, not clock readings, which mean nothing on another machine."""
     return {
         "ago_s": (clock_ns - lapse["began_ns"]) / 1e9,
         "duration_s": ((lapse["ended_ns"] or clock_ns) - lapse["began_ns"]) / 1e9,

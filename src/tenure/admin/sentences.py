@@ -27,7 +27,7 @@ REMEDIES = {
     "turned_away": "the logs of both members say why",
     "broken": "check whether that member is running",
 }
-# By the causes of _host/timings.pyx.
+# Keyed by the causes of lapses in _host/state/timings.pyx.
 LAPSE_REASONS = {
     "no_quorum": "A majority of the members did not answer in time. Check them and the network.",
     "paused": "The member did not run in time to renew the lease: it was suspended, swapped out or overloaded.",
@@ -43,7 +43,7 @@ LAPSE_REASONS = {
     "handed_over": "The leader handed leadership over, as it does when it is stopped or asked to.",
 }
 
-# By the kinds of _api/problems.py.
+# Keyed by the kinds of problems in _api/problems.py.
 PROBLEMS = {
     "setting_invalid": "a setting is invalid",
     "settings_stale": "settings are out of date",
@@ -59,7 +59,7 @@ MAX_JOB_LINES = 10
 
 
 def headline_of(report: dict[str, Any]) -> str | None:
-    """What is wrong with the service, if a job has failed or a setting is invalid."""
+    """Return a headline about failed jobs and invalid settings, or None if there are none."""
     jobs = [one["name"] for one in report.get("schedules", ()) if one["is_failing"]]
     count = report.get("problem_counts", {}).get("setting_invalid", 0)
     settings = [one.get("subject") for one in report.get("problems", ()) if one["kind"] == "setting_invalid"]
@@ -113,7 +113,7 @@ def problem_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
 
 
 def notice_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
-    """Each notice once, after the ids of the members that report it."""
+    """Return one line for each distinct notice, prefixed with the ids of the members that report it."""
     found: dict[str, list[int]] = {}
     for report in reports:
         for one in report.get("notices", ()):

@@ -1,9 +1,9 @@
 """`AdminServer`: GET /status, /metrics and /health over HTTP, and, under /v1/, the operations on a member.
 
-It runs in Python threads of the member's process and touches nothing but a report and a `MemberControl`, so it
-can be slow without affecting the group. A bounded number of requests is served at a time, each within a bounded time;
-others wait in the listen queue. A connection that has not sent a request yet gives way to later ones, so idle
-connections delay no request.
+The server runs in Python threads of the member's process. It uses only a report and a `MemberControl`, so it can be
+slow without affecting the group. It serves a bounded number of requests at a time, each within a bounded time; others
+wait in the listen queue. A connection that has not sent a request yet is closed when a later one needs its slot, so
+idle connections delay no request.
 
 A web page that the operator has open must not be able to change anything. Browsers mark a page's requests with Origin
 or Sec-Fetch-Site, so /v1/ refuses requests with either. It also refuses a body that is not declared as JSON, since a
@@ -91,10 +91,10 @@ class AdminServer:
         """Listen on `host` (numeric, or "localhost") and `port` (0: any).
 
         Args:
-            report: what GET answers from.
+            report: the source of the answers to GET requests.
             host: the address to listen on.
             port: the port to listen on.
-            control: what /v1/ carries out; without it there is no /v1/.
+            control: carries out the operations under /v1/; without it there is no /v1/.
             token: the bearer token for /v1/, and for keys and locks on the page; None: there is none.
             certificate: the server's certificate; with it the endpoint uses HTTPS, without it HTTP.
             insecure: listen on an address other than loopback although certificate or token are missing.
@@ -119,7 +119,8 @@ class AdminServer:
                 f"cannot listen on {address}: {error}", address=address, errno=error.errno
             ) from error
         self._process = this_process()
-        self._process.close_in_children(self._server.socket)  # or a child keeps the port from the next holder
+        # Otherwise a forked child would keep the port open, and the next server could not listen on it.
+        self._process.close_in_children(self._server.socket)
         self.host = host
         self.port: int = self._server.server_address[1]
         self._thread = threading.Thread(
@@ -170,7 +171,7 @@ class BoundedServer(ThreadingHTTPServer):
         )
         self.closing = False
         self._watchdogs: dict[Any, threading.Timer] = {}
-        self._silent: dict[Any, None] = {}  # have not sent a request yet, the oldest first
+        self._silent: dict[Any, None] = {}  # connections without a request yet, the oldest first
         self._slots = threading.BoundedSemaphore(AT_A_TIME)
         if ":" in host:
             self.address_family = socket.AF_INET6
@@ -184,7 +185,7 @@ class BoundedServer(ThreadingHTTPServer):
         self.server_name, self.server_port = str(self.server_address[0]), self.server_address[1]
 
     def service_actions(self) -> None:
-        """A listener that was shut down is always readable: let `close` run instead of spinning."""
+        """Sleep briefly while closing. A shut-down listener is always readable, so the accept loop would spin."""
         if self.closing:
             time.sleep(0.001)
 
@@ -197,7 +198,7 @@ class BoundedServer(ThreadingHTTPServer):
             raise
 
     def verify_request(self, request: Any, client_address: Any) -> bool:
-        """Leave the last descriptors to the member's files."""
+        """Refuse a connection if few file descriptors are left, because the member's files need them."""
         return not must_refuse(request.fileno(), vital=True)
 
     def process_request(self, request: Any, client_address: Any) -> None:
@@ -214,7 +215,7 @@ class BoundedServer(ThreadingHTTPServer):
             raise
 
     def process_request_thread(self, request: Any, client_address: Any) -> None:
-        """Like the base method, and frees the slot. A request is not served without a watchdog thread."""
+        """Serve a request under a watchdog, then free its slot. If the watchdog cannot start, close the connection."""
         try:
             if self.certificate is not None:
                 request = self.certificate.context().wrap_socket(
@@ -239,7 +240,7 @@ class BoundedServer(ThreadingHTTPServer):
             self._slots.release()
 
     def heard(self, request: Any) -> None:
-        """Note that the request is complete or has failed. Called by the thread that serves it."""
+        """Stop treating a connection as idle, because its request has arrived or has failed."""
         self._silent.pop(request, None)
 
     def free_slot(self) -> None:
@@ -268,7 +269,7 @@ class BoundedServer(ThreadingHTTPServer):
 def hang_up(request: socket.socket) -> None:
     """End a connection that takes too long."""
     with contextlib.suppress(OSError):
-        # not the TLS socket's own method, which would continue unencrypted
+        # Bypass the TLS socket's own `shutdown`, after which the connection would continue unencrypted.
         socket.socket.shutdown(request, socket.SHUT_RDWR)
 
 
@@ -303,7 +304,7 @@ class AdminHandler(BaseHTTPRequestHandler):
         return parsed
 
     def do_GET(self) -> None:
-        """Answer, or say which paths there are."""
+        """Serve a GET request. For an unknown path, the 404 response lists the routes."""
         report = self.server.report
         match self.path.partition("?")[0]:
             case "/status":
@@ -313,13 +314,9 @@ class AdminHandler(BaseHTTPRequestHandler):
                 text = store_metrics_text(report) if isinstance(report, StoreReport) else metrics_text(report.status())
                 self._answer(200, "text/plain; version=0.0.4; charset=utf-8", text)
             case "/health":
-                healthy = report.healthy()
-                answer: dict[str, Any] = {"healthy": healthy}
-                if notices := report.notices():
-                    answer["notices"] = notices
-                if unreachable := report.unreachable():
-                    answer["unreachable"] = unreachable
-                self._answer(200 if healthy else 503, "application/json", json.dumps(answer) + "\n")
+                self._answer_health({"healthy": report.healthy()})
+            case "/health/leader":
+                self._answer_health({"healthy": report.healthy(), "leads": report.leads()})
             case "/page/group":
                 self._answer_json(200, self.server.page.group(shows_names=self._may_see_data()))
             case path if path in self.server.page.files:
@@ -329,12 +326,22 @@ class AdminHandler(BaseHTTPRequestHandler):
             case _:
                 self._answer(404, "text/plain; charset=utf-8", "try /, /status, /metrics, /health or /v1/members\n")
 
+    def _answer_health(self, conditions: Mapping[str, bool]) -> None:
+        """Answer 200 if all conditions hold, else 503. The body lists the conditions, notices and unreachable peers."""
+        report = self.server.report
+        answer: dict[str, Any] = dict(conditions)
+        if notices := report.notices():
+            answer["notices"] = notices
+        if unreachable := report.unreachable():
+            answer["unreachable"] = unreachable
+        self._answer(200 if all(conditions.values()) else 503, "application/json", json.dumps(answer) + "\n")
+
     def do_HEAD(self) -> None:
         """Answer like GET but without a body. Many health probes use HEAD."""
         self.do_GET()
 
     def do_POST(self) -> None:
-        """Carry out what is asked for."""
+        """Serve a POST request: an operation under /v1/, or a request of the admin page."""
         self._carry_out("POST", self.path.partition("?")[0])
 
     def _carry_out(self, method: str, path: str) -> None:
@@ -357,8 +364,8 @@ class AdminHandler(BaseHTTPRequestHandler):
                 self._answer_json(200, answer)
 
     def _operation(self, method: str, path: str, body: bytes) -> Mapping[str, Any] | None:
-        """The answer to send; None if the operation has sent its own."""
-        if path in ("/status", "/metrics", "/health"):
+        """Run an operation under /v1/. Returns the answer to send, or None if the operation has sent its own."""
+        if path in ("/status", "/metrics", "/health", "/health/leader"):
             raise wire.HttpRefusal(f"{method} is not allowed for {path}", http_code="method_not_allowed")
         control = self.server.control
         if control is None:

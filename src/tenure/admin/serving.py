@@ -33,11 +33,11 @@ def serve(
 ) -> AdminServer:
     """Serve the admin page, /metrics and /health for any store or coordinator.
 
-    For a store whose member is in this process and not shared, it is the endpoint of `tenure serve`, with the commands
-    of `tenure`, and covers all groups of that host. For any other, the page shows the service and a few facts about the
-    way to the store.
+    If the store's member is in this process and not shared, the endpoint is that of `tenure serve`: it accepts the
+    commands of `tenure`, and covers all groups of that host. For any other store, the page shows the service and a few
+    facts about the connection to the store.
 
-    Close it before the store, or use it in a `with` statement.
+    Close the endpoint before the store, or use it in a `with` statement.
 
     Args:
         store: what `tenure.open` or `tenure.connect` returned; or a `Coordinator` over any state machine, a
@@ -51,7 +51,7 @@ def serve(
     Raises:
         InvalidArgument: `store` is none of these, the address is invalid, or other machines can reach it and
             credentials are missing.
-        AddressUnavailable: it cannot be listened on.
+        AddressUnavailable: the address cannot be listened on.
     """
     if not (coordinators := coordinators_of(store)):
         store = cast("Store", store)

@@ -1,4 +1,4 @@
-"""What the admin endpoint shows of a store that has no member in this process."""
+"""The admin page's data and the metrics for a store that has no member in this process."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ __all__: list[str] = []
 
 
 def store_view(report: StoreReport, *, shows_names: bool) -> dict[str, Any]:
-    """The counterpart of `GroupView.current`. It has the backend's overview in place of the members."""
+    """Return the page's data like `GroupView.current`, with the backend's overview instead of the members."""
     status, overview = report.status(shows_names=shows_names), report.backend.monitor.overview()
     return {
         "store": overview._asdict() | {"error": status["error"], "pid": status["pid"]},

@@ -60,7 +60,7 @@ class ServerCertificate:
             return self._context
 
     def lasting_context(self) -> ssl.SSLContext:
-        """For a server that takes its context only once: each new connection switches to the current `context`."""
+        """Return a context for a server that takes one only once. Each new connection switches to `context()`."""
 
         def renew(connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
             connection.context = self.context()

@@ -1,12 +1,12 @@
 """The admin endpoint's messages: request validation, answers, and errors by their codes.
 
-Everything here is a pure function. A request is a JSON object whose fields are all known; the error that a bad one
-raises says which field is wrong. An error travels as
+Everything here is a pure function. A request is a JSON object without unknown fields. An invalid request raises an
+error that names the wrong field. An error is sent as
 
     {"error": {"code": "change_in_progress", "message": "...", "retryable": true, "details": {...}}}
 
-with the codes of `tenure.errors`, which never change, and becomes the same class on the other side; the codes that only
-a web server has are `not_found`, `method_not_allowed`, `forbidden`, `unsupported_media_type` and `unsupported`.
+The codes are those of `tenure.errors`, which never change, and the client raises the same class. Some codes exist only
+in HTTP, such as `not_found`, `method_not_allowed`, `forbidden`, `unsupported_media_type` and `unsupported`.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ def http_status(error: TenureError) -> int:
 
 
 def error_json(error: TenureError, **more: Any) -> dict[str, Any]:
-    """An error as the body of an answer; `more` are details that the error itself does not know."""
+    """Format an error as a response body. `more` adds details that the error does not carry."""
     details = {name: value for name, value in {**error.details, **more}.items() if value is not None}
     details.pop("http_code", None)
     return {
@@ -168,7 +168,7 @@ def fields(request: Mapping[str, Any], *known: str) -> None:
 
 
 def timeout_of(request: Mapping[str, Any]) -> float:
-    """How long the caller wants to wait, in seconds."""
+    """Return the request's `timeout_s`, validated, or the default."""
     found = request.get("timeout_s", DEFAULT_TIMEOUT_S)
     if isinstance(found, bool) or not isinstance(found, int | float):
         raise InvalidArgument(f"timeout_s: {found!r} is not a number of seconds", field="timeout_s")
@@ -178,7 +178,7 @@ def timeout_of(request: Mapping[str, Any]) -> float:
 
 
 def id_of(request: Mapping[str, Any], field: str) -> int:
-    """A member id."""
+    """Return a field of the request, validated as a member id."""
     found = request.get(field)
     if isinstance(found, bool) or not isinstance(found, int) or not 0 < found < 1 << 64:
         raise InvalidArgument(f"{field}: {found!r} is not a member id, a whole number above 0", field=field)
@@ -191,7 +191,7 @@ def target_of(request: Mapping[str, Any]) -> int | None:
 
 
 def address_of(request: Mapping[str, Any], field: str) -> str:
-    """A "host:port" that can be dialled."""
+    """Return a field of the request, validated as a "host:port" that can be dialled."""
     found = request.get(field)
     try:
         if not isinstance(found, str) or len(found) > 300 or split_address(found)[1] == 0:
@@ -202,7 +202,7 @@ def address_of(request: Mapping[str, Any], field: str) -> str:
 
 
 def changes_of(request: Mapping[str, Any]) -> tuple[list[MemberChange], dict[int, str]]:
-    """The changes that are asked for, and the admin addresses that come along with new members."""
+    """Parse a request's membership changes. Returns them, and the admin addresses given for new members."""
     if "changes" not in request:
         listed: Any = [{name: value for name, value in request.items() if name != "timeout_s"}]
     else:
@@ -222,7 +222,7 @@ def is_object(value: object) -> bool:
 
 
 def change_of(request: Mapping[str, Any]) -> MemberChange:
-    """One change."""
+    """Parse one membership change."""
     fields(request, "change", "id", "address", "admin")
     try:
         change = Change(str(request.get("change")))

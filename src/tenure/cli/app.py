@@ -16,7 +16,7 @@ __all__ = ["app"]
 
 # Each subcommand's name, module, function and summary for `tenure --help`.
 COMMANDS = {
-    "demo": ("tenure.cli.demo:demo", "Run a cluster of three members here and watch it work."),
+    "demo": ("tenure.cli.demo.command:demo", "Run a cluster of three members here and watch it work."),
     "serve": ("tenure.cli.serve:serve", "Run one member of a cluster."),
     "status": ("tenure.cli.status:status", "Show the state of running members, or of a store in PostgreSQL."),
     "get": ("tenure.cli.keys:get", "Print the value of a key."),

@@ -170,7 +170,7 @@ def watch(store: KeyValue, timeout: float, prefix: str, count: int | None, as_js
 @with_store
 def locks(store: KeyValue, timeout: float, as_json: bool) -> None:
     """List the locks, elected roles and permits of semaphores that are held, with their holders, tokens and TTLs."""
-    from tenure._api.locks.claims import described, is_listed
+    from tenure._api.locks.acquisitions import described, is_listed
 
     every = chain.from_iterable(held_locks(backend, timeout) for backend in store._groups.backends)
     found = [one for one in every if is_listed(one.name)]
@@ -204,7 +204,7 @@ def revoke(store: KeyValue, timeout: float, name: str, token: int, force: bool) 
     It passes on when its TTL ends. The holder's code may go on running. The exit code is 1 if there is no such holder.
     """
     from tenure._api.locks import revocation
-    from tenure._api.locks.claims import described, is_listed
+    from tenure._api.locks.acquisitions import described, is_listed
 
     for backend in store._groups.backends:
         for held in held_locks(backend, timeout):

@@ -122,6 +122,14 @@ def copy_options(command: Decorated) -> Decorated:
             envvar="TENURE_ALLOW_EMPTY",
             help="Succeed although SOURCE has no keys or no tables. [default: $TENURE_ALLOW_EMPTY]",
         ),
+        click.option(
+            "--skip-database",
+            "skip_databases",
+            multiple=True,
+            type=click.IntRange(0),
+            metavar="N",
+            help="Leave this Redis database behind, and succeed without its keys. May be repeated.",
+        ),
         click.option("--no-check", is_flag=True, help="Do not compare the copy with the source."),
         click.option(
             "--replace", is_flag=True, help="Replace what exists in TARGET. Without this option it is kept and listed."
@@ -133,11 +141,13 @@ def copy_options(command: Decorated) -> Decorated:
     return command
 
 
-def is_dynamodb(source: str, target: str, options: dict[str, Any]) -> bool:
+def is_dynamodb(source: str, target: str, options: dict[str, Any], skip_databases: tuple[int, ...]) -> bool:
     """Whether the command line asks for DynamoDB tables."""
     from_http, to_http = (url.startswith(("http://", "https://")) for url in (source, target))
     if from_http != to_http or (any(options.values()) and not to_http):
         raise click.UsageError("to copy DynamoDB tables, both SOURCE and TARGET must be http:// or https:// URLs")
+    if to_http and skip_databases:
+        raise click.UsageError("--skip-database is for Redis databases: choose DynamoDB tables with --table")
     return to_http
 
 
@@ -172,6 +182,7 @@ def import_(
     allow_empty: bool,
     follow: bool,
     drop_field_ttls: bool,
+    skip_databases: tuple[int, ...],
     **dynamodb: Any,
 ) -> None:
     """Copy the keys and functions of a Redis or Valkey, or DynamoDB tables, into a cluster, and compare them.
@@ -181,8 +192,10 @@ def import_(
     """
     if follow and not source.startswith(("redis://", "rediss://", "unix://")):
         raise click.UsageError("--follow needs a running Redis or Valkey as SOURCE: redis://HOST:PORT")
+    if follow and skip_databases:
+        raise click.UsageError("--follow applies the writes to all databases: leave out --skip-database, or --follow")
     options = {"replace": replace, "check": not no_check, "allow_empty": allow_empty}
-    if is_dynamodb(source, target, dynamodb):
+    if is_dynamodb(source, target, dynamodb, skip_databases):
         move_tables(source, target, dynamodb, options)
     options["drop_field_ttls"] = drop_field_ttls
     if follow:
@@ -196,7 +209,7 @@ def import_(
         with running() as progress:
             from tenure.migration.copying import copy_to_server
 
-            report = copy_to_server(source, target, progress, **options)
+            report = copy_to_server(source, target, progress, skip_databases=skip_databases, **options)
     finish(report, "keys", check=not no_check)
 
 
@@ -211,6 +224,7 @@ def export(
     no_check: bool,
     allow_empty: bool,
     drop_field_ttls: bool,
+    skip_databases: tuple[int, ...],
     **dynamodb: Any,
 ) -> None:
     """Copy the keys and functions of a cluster, or its DynamoDB tables, to another server, and compare them.
@@ -219,7 +233,7 @@ def export(
     (.rdb or .rdb.gz), or the URL of a DynamoDB endpoint. Stop the writers first.
     """
     options = {"replace": replace, "check": not no_check, "allow_empty": allow_empty}
-    if is_dynamodb(source, target, dynamodb):
+    if is_dynamodb(source, target, dynamodb, skip_databases):
         move_tables(source, target, dynamodb, options)
     options["drop_field_ttls"] = drop_field_ttls
     if "://" not in target and not target.endswith((".rdb", ".gz")):
@@ -228,7 +242,7 @@ def export(
         from tenure.migration.copying import copy_to_file, copy_to_server
 
         if "://" in target:
-            report = copy_to_server(source, target, progress, **options)
+            report = copy_to_server(source, target, progress, skip_databases=skip_databases, **options)
         else:
-            report = copy_to_file(source, Path(target), progress, **options)
+            report = copy_to_file(source, Path(target), progress, skip_databases=skip_databases, **options)
     finish(report, "keys", check=not no_check)

@@ -46,7 +46,8 @@ IN_GROUPS = """\
 tenure serve FILE --cluster {cluster} --id {id} --directory {directory}
 
 It is still {share}. FILE has the settings of all groups: keep its `cluster`, and remove the lost members from it.
-This member, and those that join it, need FILE and this --cluster at every start."""
+This member, and those that join it, need FILE and this --cluster at every start.
+If a lost member's machine returns, wipe its directory before anything starts there."""
 # `tenure serve` has one group in a process.
 EMBED = (
     "NativeEngine(KeyValueMachine(), directory={directory!r}, cluster_id='{cluster}', member_id={id}, "

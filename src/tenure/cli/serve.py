@@ -272,26 +272,38 @@ def leave(message: str, code: int) -> NoReturn:
 
 
 class Signals:
-    """Queues SIGTERM and SIGINT, because a signal handler can safely do very little."""
+    """Queues SIGTERM and SIGINT, because a signal handler can safely do very little.
+
+    `SimpleQueue.put` is safe there. But in Python 3.11, `SimpleQueue.get` waits for ever if its timeout passes at the
+    wrong instant, as during a pause of the process. So `wait` blocks on a lock, which each arrival releases.
+    """
 
     def __init__(self) -> None:
         self._arrived: queue.SimpleQueue[int] = queue.SimpleQueue()
+        self._notifier = threading.Lock()
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGUSR1):
             signal.signal(number, self._handle)
 
     def _handle(self, number: int, frame: FrameType | None) -> None:
+        self._put(number)
+
+    def _put(self, number: int) -> None:
         self._arrived.put(number)
+        with contextlib.suppress(RuntimeError):  # an earlier arrival has released it
+            self._notifier.release()
 
     def follow_input(self) -> None:
         """Treat the end of standard input as SIGTERM. May run on any thread."""
         while os.read(0, 4096):  # not sys.stdin, whose lock the interpreter needs at exit
             pass
-        self._arrived.put(signal.SIGTERM)
+        self._put(signal.SIGTERM)
 
     def wait(self, seconds: float) -> int | None:
-        """The next signal, None when none came in time."""
+        """The next signal, or None if none came. It waits for at most this long."""
+        if self._arrived.empty():
+            self._notifier.acquire(timeout=seconds)
         try:
-            return self._arrived.get(timeout=seconds)
+            return self._arrived.get_nowait()
         except queue.Empty:
             return None
 
@@ -580,5 +592,5 @@ def open_engine(settings: Settings, machine: KeyValueMachine, group: ServedGroup
     except BaseException:
         group.map.close()
         raise
-    group.map.publish_to(engine.set_map)
+    group.map.publish_to(engine)
     return engine

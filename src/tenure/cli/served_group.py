@@ -65,8 +65,9 @@ class ServedGroup:
     def __init__(self, settings: Settings, layout: Layout) -> None:
         self._layout, self._config, self._trust = layout, settings.config, Trust(settings.config)
         answer_s = max(MIN_ANSWER_S, settings.config.election_timeout_s)
-        contact = Contact(layout.store, settings.redis_password, self._trust, answer_s)
-        self.map = GroupMap(self._addresses("redis"), settings.member_id, contact)
+        has_tls = settings.config.certificate_file is not None
+        contact = Contact(layout.store, settings.redis_password, self._trust, answer_s, has_tls)
+        self.map = GroupMap(self._addresses("redis"), settings.member_id, contact, settings.directory)
         self.map.start()
 
     def _addresses(self, name: str) -> list[dict[int, tuple[str, int]]]:
@@ -96,4 +97,5 @@ class ServedGroup:
             }
             for number, members in enumerate(layout.members)
         ]
-        return {"store": layout.store, "group": layout.share.group, "groups": groups}
+        identity = f"{self.map.identity:016x}" if self.map.identity else None
+        return {"store": layout.store, "group": layout.share.group, "identity": identity, "groups": groups}

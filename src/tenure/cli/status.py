@@ -7,7 +7,8 @@ meaning of its columns, on standard error so that scripts do not see it, and by 
 that point. A member whose admin address is not known cannot be asked. It is listed as the others see it, and if it
 votes, the leader must be connected to it.
 
-In a store with several groups, all of this holds for each group, and a second table has a row for each.
+In a store with several groups, all of this holds for each group, and a second table has a row for each. The members
+must also agree on the number of groups, and only one cluster may answer for each.
 
 Exit codes: 0 every member runs and one leads (with `--wait`: the cluster is ready), 1 otherwise.
 """
@@ -25,7 +26,15 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from tenure.cli.admin_options import ca_option, console_for_tables, read_token, token_option, trust
-from tenure.cli.status_of_groups import by_cluster, group_of, groups_table, listed_admins, unasked_leaders
+from tenure.cli.status_of_groups import (
+    by_cluster,
+    conflict_lines,
+    group_of,
+    groups_table,
+    is_one_store,
+    listed_admins,
+    unasked_leaders,
+)
 from tenure.engine._network.urls import names_postgresql
 
 if TYPE_CHECKING:
@@ -116,7 +125,7 @@ def status(
         hints = (UNASKED.format_map(one) for one in unasked)
         sentences = [lines(found) for lines in (notice_lines, unreachable_lines, version_lines)]
         sentences += [lines(cluster.values()) for cluster in clusters for lines in (job_lines, problem_lines)]
-        for line in chain(errors, hints, *sentences):
+        for line in chain(errors, hints, conflict_lines(reports), *sentences):
             console.print(line, markup=False, emoji=False, soft_wrap=True)
     sys.exit(0 if done else 1)
 
@@ -132,6 +141,7 @@ def is_led(reports: dict[str, dict[str, Any]]) -> bool:
         bool(reports)
         and all(map(is_cluster_led, by_cluster(reports).values()))
         and all(unasked_leaders(reports).values())
+        and is_one_store(reports)
     )
 
 

@@ -13,7 +13,17 @@ if TYPE_CHECKING:
 
     from rich.table import Table
 
-__all__ = ["Group", "Reports", "by_cluster", "group_of", "groups_table", "listed_admins", "unasked_leaders"]
+__all__ = [
+    "Group",
+    "Reports",
+    "by_cluster",
+    "conflict_lines",
+    "group_of",
+    "groups_table",
+    "is_one_store",
+    "listed_admins",
+    "unasked_leaders",
+]
 
 Reports: TypeAlias = "dict[str, dict[str, Any]]"  # by admin address
 Group: TypeAlias = "tuple[str, int] | None"  # the store and the group's number; None: a whole store
@@ -55,6 +65,39 @@ def unasked_leaders(reports: Reports) -> dict[Group, int | None]:
         if group not in asked:
             found[group] = found.get(group) or one["leader"]
     return found
+
+
+def conflict_lines(reports: Reports) -> Iterator[str]:
+    """Yield a sentence for each way in which the members that answer contradict each other."""
+    counts: dict[str, dict[int, list[int]]] = {}
+    identities: dict[tuple[str, int], dict[str, list[int]]] = {}
+    for report in reports.values():
+        if "groups" in (layout := report.get("layout", {})):
+            store, id = layout["store"], report["member_id"]
+            counts.setdefault(store, {}).setdefault(len(layout["groups"]), []).append(id)
+            if identity := layout.get("identity"):  # earlier releases name none
+                identities.setdefault((store, layout["group"]), {}).setdefault(identity, []).append(id)
+    for found in counts.values():
+        if len(found) > 1:
+            listed = "; ".join(f"{count} for {members_named(ids)}" for count, ids in sorted(found.items()))
+            yield f"the members' files differ in the number of groups ({listed}): give all members the same file"
+    for (_, group), clusters in identities.items():
+        if len(clusters) > 1:
+            listed = "; ".join(map(members_named, clusters.values()))
+            yield (
+                f"{len(clusters)} clusters answer for group {group} ({listed}): stop the members of all but one, and "
+                "wipe their directories"
+            )
+
+
+def members_named(ids: list[int]) -> str:
+    return f"member{'s' * (len(ids) > 1)} {', '.join(map(str, ids))}"
+
+
+def is_one_store(reports: Reports) -> bool:
+    """Whether the members agree on the groups, and none of them sees a cluster that must not run."""
+    notices = (notice["code"] for report in reports.values() for notice in report.get("notices", ()))
+    return "group_split" not in notices and not any(conflict_lines(reports))
 
 
 def groups_table(reports: Reports) -> Table | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from tenure._api.backend import Backend
@@ -10,6 +11,7 @@ from tenure._api.commands import left_of, outcome
 from tenure._api.monitor import Monitor
 from tenure._api.reads import as_a_read
 from tenure._process.background import background
+from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine.aio import AsyncEngine  # noqa: TC001 - an upgrade may replace the file before its first use
 from tenure.engine.group import GroupEngine
 from tenure.engine.protocol import State
@@ -77,6 +79,16 @@ class MemberBackend(Backend):
     def monitor(self) -> MemberMonitor:
         """See `Backend`."""
         return MemberMonitor(self)
+
+    @property
+    def data_scope(self) -> tuple[str, ...]:
+        """See `Backend`. Stores without a name all have the same cluster, but a group has only one member 1."""
+        engine: Any = self._coordinator.engine
+        if not all(hasattr(engine, name) for name in ("cluster", "directory", "_addresses")):  # an engine of the user's
+            return ()
+        cluster = str(cluster_uuid(engine.cluster))
+        is_alone = {engine.member_id, *engine._addresses} == {1}
+        return (cluster, os.path.realpath(engine.directory)) if is_alone else (cluster,)
 
     def move_to(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
         """Use the member that follows a failed one. A read takes its fence and its machine from one of the two."""

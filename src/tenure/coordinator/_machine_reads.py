@@ -1,4 +1,4 @@
-"""`MachineReads`: the steps of `Coordinator.read` that may wait, for threads and for asyncio.
+"""`MachineReads`: the steps of `Coordinator.read` and `Replicated.wait_for` that may wait, for threads and for asyncio.
 
     fence -> index;  enter a whole state that has reached the index;  call the function
 
@@ -8,6 +8,7 @@ not fence again. This object does not refer to its coordinator, so that an unref
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from tenure._api.commands import max_age_s
@@ -52,9 +53,13 @@ class MachineReads:
         if result is BUSY and index is None:
             index = self._engine.linearizable_read(timeout=deadline_s - now_s())
             result = self._try_call(function, index)
+        return self._read_when_free(function, index, began_s, deadline_s) if result is BUSY else result
+
+    def _read_when_free(self, function: Callable[[Any], T], index: int | None, began_s: float, deadline_s: float) -> T:
+        assert index is not None
+        result: T = self._try_call(function, index)
         try:
             while result is BUSY:
-                assert index is not None
                 if self._machine.has_stopped():  # the engine's error names the cause
                     self._engine.linearizable_read(timeout=self._left_s(deadline_s))
                 self._machine.wait(index, began_s, self._left_s(deadline_s))
@@ -71,9 +76,15 @@ class MachineReads:
         if result is BUSY and index is None:
             index = await awaited(self._engine).linearizable_read(timeout=deadline_s - now_s())
             result = self._try_call(function, index)
+        return await self._read_when_free_async(function, index, began_s, deadline_s) if result is BUSY else result
+
+    async def _read_when_free_async(
+        self, function: Callable[[Any], T], index: int | None, began_s: float, deadline_s: float
+    ) -> T:
+        assert index is not None
+        result: T = self._try_call(function, index)
         try:
             while result is BUSY:
-                assert index is not None
                 if self._machine.has_stopped():
                     await awaited(self._engine).linearizable_read(timeout=self._left_s(deadline_s))
                 await self._machine.wait_async(index, began_s, self._left_s(deadline_s))
@@ -81,6 +92,44 @@ class MachineReads:
         finally:
             self._machine.stop_waiting(began_s)
         return result
+
+    def wait_for(self, function: Callable[[Any], T], limit_s: float, max_age: Duration | None) -> T:
+        """See `Replicated.wait_for`. Only the first read needs a fence, since every later state is newer."""
+        deadline_s, seen = now_s() + limit_s, self._machine.newest_index
+        result = self.read(function, limit_s, max_age)
+        while not result:
+            while not (has_changed := self._has_changed(seen))():
+                self._machine.changes.wait(has_changed, self._left_for_change_s(deadline_s))
+            self._left_for_change_s(deadline_s)
+            seen = self._machine.newest_index
+            result = self._read_when_free(function, seen, now_s(), deadline_s)
+        return result
+
+    async def wait_for_async(self, function: Callable[[Any], T], limit_s: float, max_age: Duration | None) -> T:
+        """See `AsyncReplicated.wait_for`."""
+        deadline_s, seen = now_s() + limit_s, self._machine.newest_index
+        result = await self.read_async(function, limit_s, max_age)
+        while not result:
+            await asyncio.sleep(0)  # under steady calls the state is always new, and other tasks must run, too
+            while not (has_changed := self._has_changed(seen))():
+                await self._machine.changes.wait_async(has_changed, self._left_for_change_s(deadline_s))
+            self._left_for_change_s(deadline_s)
+            seen = self._machine.newest_index
+            result = await self._read_when_free_async(function, seen, now_s(), deadline_s)
+        return result
+
+    def _has_changed(self, seen: int) -> Callable[[], bool]:
+        return lambda: self._machine.newest_index > seen or self._is_closed or self._machine.has_stopped()
+
+    def _left_for_change_s(self, deadline_s: float) -> float:
+        """Return how long a waiter may still wait. Raises if it may not."""
+        if self._is_closed:
+            raise Closed("the member was closed before the function returned a true result")
+        if self._machine.has_stopped():  # the engine refuses at once, and its error names the cause
+            self._engine.linearizable_read()
+        if (left_s := deadline_s - now_s()) <= 0:
+            raise Timeout("the function given to wait_for returned no true result in time")
+        return left_s
 
     def check_outside(self, call: str) -> None:
         """Refuse a call that waits for commands to be applied, if the caller keeps them from being applied."""
@@ -93,6 +142,7 @@ class MachineReads:
     def close(self) -> None:
         """Make later reads raise `Closed`."""
         self._is_closed = True
+        self._machine.changes.notify()
 
     def _limit_s(self, timeout: Duration | None) -> float:
         return self._machine.call_timeout_s if timeout is None else as_seconds("timeout", timeout)

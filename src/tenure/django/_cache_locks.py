@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Self
 from tenure._api.codec import locks
 from tenure._api.commands import bounded_ms, duration_ms
 from tenure._api.locks import Lock
+from tenure._api.locks.acquisitions import Acquisition, Terms
 from tenure._api.locks.blocks import Block, Entry
-from tenure._api.locks.claims import Claim, Terms
 from tenure._api.locks.renewals import renewals
 from tenure._process.clock import now_s
 from tenure.errors import InvalidArgument, LockHeld
@@ -82,14 +82,14 @@ class CacheLock:
         try:
             if self._timeout_s:
                 backend.attach()
-                claim = Claim(Terms(backend, self._name, self._timeout_s), Block(Entry(), reenters=False))
+                acquisition = Acquisition(Terms(backend, self._name, self._timeout_s), Block(Entry(), reenters=False))
                 try:
-                    claim.take(now_s() + wait_s)
+                    acquisition.take(now_s() + wait_s)
                 except BaseException:  # the group may grant it to nobody, for the whole `timeout`
-                    renewals().add(claim)
-                    renewals().abandon(claim)
+                    renewals().add(acquisition)
+                    renewals().abandon(acquisition)
                     raise
-                self._own.held = claim
+                self._own.held = acquisition
             else:
                 self._own.held = Lock(backend, self._name, RENEWED_TTL_S, wait_s).acquire()
         except LockHeld:
@@ -114,7 +114,7 @@ class CacheLock:
         Raises:
             InvalidArgument: this object does not hold the lock.
         """
-        if isinstance(held := self._held(), Claim):
+        if isinstance(held := self._held(), Acquisition):
             asked = now_s()
             ttl_s = additional_time + (0 if replace_ttl else max(0.0, held.expires_at - asked))
             ttl_ms = bounded_ms("additional_time", duration_ms("additional_time", ttl_s))
@@ -145,8 +145,8 @@ class CacheLock:
     def __exit__(self, *exc_info: object) -> None:
         self.release()
 
-    def _held(self) -> Lock | Claim:
-        held: Lock | Claim | None = getattr(self._own, "held", None)
+    def _held(self) -> Lock | Acquisition:
+        held: Lock | Acquisition | None = getattr(self._own, "held", None)
         if held is None:
             raise InvalidArgument(NOT_HELD)
         return held

@@ -32,6 +32,7 @@ class DeferredBackend:
     """Passes each call on to the real backend. Locks and `aio` that were made before the first use keep it."""
 
     lease_source = (None, None)
+    data_scope = ()  # unknown, and no reason to open the store
 
     def __init__(self, open_store: Callable[[], Store]) -> None:
         self._open_store = open_store

@@ -21,6 +21,11 @@ class ShareEngine(NativeEngine):
         self._share, self._first_map = share, first_map
         super().__init__(machine, **arguments)
 
+    def identity(self) -> int:
+        """Return the random id of this member's cluster; 0 until the member has an entry of it. Any thread."""
+        assert self._redis.front is not None
+        return self._redis.front.identity
+
     def set_map(self, encoded: bytes) -> None:
         """Tell Redis clients where the groups are, by the result of `cluster_replies.encoded_map`. Any thread."""
         assert self._redis.front is not None

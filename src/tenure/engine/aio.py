@@ -35,7 +35,7 @@ from tenure.engine.protocol import Engine, ProposalResult
 from tenure.errors import Closed, Overloaded, Timeout
 
 if TYPE_CHECKING:
-    from tenure._host.python.completions import Claim
+    from tenure._host.python.completions import SubmissionHandle
     from tenure.config import Duration
     from tenure.engine._runtime.outcome import Outcome
     from tenure.engine._runtime.submissions import Submissions
@@ -59,7 +59,7 @@ class LoopInbox:
         self._capacity = self._inbox.capacity
         # By tag, in the order of the tags. A call stays until its completion arrives, even if the caller gives up. That
         # bounds the inbox.
-        self._pending: dict[int, tuple[asyncio.Future[Outcome], Claim, Call, float]] = {}
+        self._pending: dict[int, tuple[asyncio.Future[Outcome], SubmissionHandle, Call, float]] = {}
         # A heap of deadlines with their tags. It gets only the calls that are pending when the timer fires.
         self._deadlines: list[tuple[float, int]] = []
         self._last_in_heap = 0
@@ -73,8 +73,8 @@ class LoopInbox:
 
     def submit(
         self, calls: Submissions, call: Call, kind: int, data: bytes | None, argument: int, timeout_s: float
-    ) -> tuple[asyncio.Future[Outcome], Claim]:
-        """Return the future of the outcome, and the claim that a cancelled caller must give up.
+    ) -> tuple[asyncio.Future[Outcome], SubmissionHandle]:
+        """Return the future of the outcome, and the handle that a cancelled caller must give up.
 
         At the deadline, the future gets the error that fits this kind of call.
         """
@@ -90,9 +90,9 @@ class LoopInbox:
         if not (wakes or self._will_wake):
             loop.call_soon(self._wake)
             self._will_wake = True
-        claim = calls.post(kind, data, argument, self._inbox, tag, wakes)
-        pending[tag] = future, claim, call, deadline
-        return future, claim
+        handle = calls.post(kind, data, argument, self._inbox, tag, wakes)
+        pending[tag] = future, handle, call, deadline
+        return future, handle
 
     def _wake(self) -> None:
         self._will_wake = False
@@ -132,8 +132,8 @@ class LoopInbox:
             now = max(due, self.loop.time())  # a loop may run a timer early, within its clock's resolution
             while deadlines and (deadlines[0][0] <= now or deadlines[0][1] not in pending):
                 if (late := pending.get(heapq.heappop(deadlines)[1])) is not None and not late[0].done():
-                    future, claim, call, _ = late
-                    error = given_up if claim.give_up() else timed_out
+                    future, handle, call, _ = late
+                    error = given_up if handle.give_up() else timed_out
                     future.set_exception(error(call, self._diagnosis()))
             self._set_timer(deadlines[0][0] if deadlines else math.inf)
         except BaseException:  # such as Ctrl-C; the other calls still need the timer
@@ -203,11 +203,11 @@ class AsyncEngine:
                 continue
 
     async def _call(self, call: Call, kind: int, argument: int, timeout_s: float) -> Outcome:
-        future, claim = self._inbox().submit(self._calls, call, kind, None, argument, timeout_s)
+        future, handle = self._inbox().submit(self._calls, call, kind, None, argument, timeout_s)
         try:
             return await future
         except asyncio.CancelledError:
-            claim.give_up()
+            handle.give_up()
             raise
 
     async def propose(
@@ -241,11 +241,11 @@ class AsyncEngine:
             data = calls.command(data)
         kind, argument = DELIVER if forward else PROPOSE, ONCE if once else REPEATABLE if repeatable else 0
         limit_s = calls.call_timeout_s if timeout is None else calls.limit_s(timeout)
-        future, claim = self._inbox().submit(calls, WRITE, kind, data, argument, limit_s)
+        future, handle = self._inbox().submit(calls, WRITE, kind, data, argument, limit_s)
         try:
             code, index, term, leader, value = await future
         except asyncio.CancelledError:
-            claim.give_up()
+            handle.give_up()
             raise
         if code != OK:
             raise calls.error(WRITE, code, leader, size_bytes=len(data), index=index, value=value)

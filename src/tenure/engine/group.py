@@ -26,6 +26,7 @@ from tenure._host.python.host_core import DELIVER, PROPOSE, READ, RELEASE_GRANT,
 from tenure._store.reads.native_reads import member_source
 from tenure.engine._membership.changes import membership_of
 from tenure.engine._runtime.events import ROLES
+from tenure.engine._runtime.health import HEALTH_GAUGES
 from tenure.engine._runtime.outcome import OK, Call, Code, failure_name, is_transient
 from tenure.engine._runtime.read_counts import ReadCounts
 from tenure.engine._runtime.submissions import ENDLESS_S, ONCE, REPEATABLE
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from tenure.engine._runtime.events import Leadership
     from tenure.engine._runtime.lifecycle import Lifecycle
     from tenure.engine._runtime.outcome import Outcome
+    from tenure.engine._runtime.snapshot_taking import SnapshotFailure
     from tenure.engine._runtime.submissions import Submissions
     from tenure.engine.aio import AsyncEngine
     from tenure.errors import TenureError
@@ -56,7 +58,7 @@ WRITE = Call.WRITE
 # The gauges that `Status` has as fields. All others go into `Status.counters`.
 NAMED_GAUGES = frozenset(
     {"term", "leader", "transferee", "role", "failed", "commit_index", "applied_index", "first_index", "last_index"}
-    | {"member_id"}
+    | {"member_id", *HEALTH_GAUGES}
 )
 
 
@@ -394,6 +396,12 @@ class GroupEngine:
         """Only the member of the host's first group reports notices."""
         return ()
 
+    @property
+    def _is_stuck(self) -> bool:
+        """Whether this member has long been unable to serve, although it may know a leader."""
+        gauges = self._core.gauges()
+        return any(gauges[name] for name in ("hung_index", *HEALTH_GAUGES))
+
     def configuration(self) -> Membership:
         """Return the membership that this member has applied, without contacting other members.
 
@@ -414,20 +422,39 @@ class GroupEngine:
             timeout: seconds to wait; None: the engine's `call_timeout_s`.
 
         Raises:
-            InvalidArgument: this state machine takes no snapshots, or they are switched off.
+            InvalidArgument: this state machine takes no snapshots, they are switched off, or pickle cannot write or
+                load the state of a replicated class.
             Timeout: it was not durable in time; it may still become so.
         """
-        deadline_ns = self._calls.deadline_ns(timeout)
+        deadline_ns, known = self._calls.deadline_ns(timeout), self._snapshot_failure()
+        index = self._request_snapshot(deadline_ns)
+        while (covered := self._core.gauges()["snapshot_index"]) < index:
+            failure = self._snapshot_failure()
+            if failure is not known and failure is not None and failure.is_lasting:
+                if failure.last_index >= index:
+                    raise InvalidArgument(failure.message, field="state_machine")
+                known = failure
+                self._request_snapshot(deadline_ns)  # an earlier state has failed, and the retry would come late
+            if 0 <= deadline_ns <= time.monotonic_ns():
+                raise Timeout("the snapshot is not durable yet" + ("" if failure is None else f"; {failure.message}"))
+            self._calls.pause(deadline_ns)
+        return covered
+
+    def _request_snapshot(self, deadline_ns: int) -> int:
         code, index, _, leader, _ = self._calls.call(Call.CONTROL, SNAPSHOT, None, 0, deadline_ns)
         if code != OK:
             raise self._calls.error(Call.CONTROL, code, leader)
+        if index == 0 and self._config.snapshot_every == 0:
+            raise InvalidArgument(
+                "snapshots are switched off: give snapshot_every a value above 0", field="state_machine"
+            )
         if index == 0:
             raise InvalidArgument("there is nothing to take a snapshot of", field="state_machine")
-        while (covered := self._core.gauges()["snapshot_index"]) < index:
-            if 0 <= deadline_ns <= time.monotonic_ns():
-                raise Timeout("the snapshot is not durable yet")
-            self._calls.pause(deadline_ns)
-        return covered
+        return index
+
+    def _snapshot_failure(self) -> SnapshotFailure | None:
+        """Why a state machine in Python gave no snapshot the last time."""
+        return None
 
     def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
         """Stop the member: refuse new calls, hand over leadership, finish accepted calls, sync, and end all threads.

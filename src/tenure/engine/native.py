@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, Self
 from tenure._core.state_machine import NativeMachine
 from tenure._docstrings import complete_docstrings
 from tenure._host.python.host_core import CoreError, HostCore
-from tenure._host.python.machine_edge import MachineEdge
 from tenure._process.fork_gate import get_logger
 from tenure.config import Config, checked_config
 from tenure.engine._directory.cluster_name import cluster_uuid
@@ -35,7 +34,6 @@ from tenure.engine._network.certificates import certificate_notices
 from tenure.engine._network.credentials import Credentials
 from tenure.engine._network.front_ends import HostFacts
 from tenure.engine._network.redis_clients import RedisClients, RedisProperties
-from tenure.engine._runtime.applying import ApplyPump
 from tenure.engine._runtime.events import (
     EVENT_FAILED,
     EVENT_MEMBERS,
@@ -48,10 +46,10 @@ from tenure.engine._runtime.events import (
 from tenure.engine._runtime.first_release import EarlierCalls
 from tenure.engine._runtime.full_store import FullStore
 from tenure.engine._runtime.greenlets import check_threads, gevent_aware
+from tenure.engine._runtime.health import health_notices
 from tenure.engine._runtime.lifecycle import Lifecycle
 from tenure.engine._runtime.machines import checked_machines, warn_about_groups
 from tenure.engine._runtime.outcome import OK, Code, Outcomes, failure_name, opening_error, stopped_by
-from tenure.engine._runtime.starting_state import start_machine
 from tenure.engine._runtime.submissions import Submissions, check_member_id
 from tenure.engine._runtime.wall_clock import clock_notices
 from tenure.engine.group import GroupEngine, without_owning
@@ -68,7 +66,9 @@ if TYPE_CHECKING:
     from tenure.engine._directory.share import Share
     from tenure.engine._membership.placement import Placement
     from tenure.engine._network.front_ends import FrontEndFactory
+    from tenure.engine._runtime.machine_runner import MachineRunner
     from tenure.engine._runtime.machines import Machines
+    from tenure.engine._runtime.snapshot_taking import SnapshotFailure
     from tenure.machine import CheckedMachine, StateMachine
 
 __all__ = ["NativeEngine"]
@@ -86,6 +86,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
 
     _share: Share | None = None  # `ShareEngine` sets these two
     _first_map = b""
+    _runner: MachineRunner | None = None  # of a state machine in Python
 
     def __init__(
         self,
@@ -146,7 +147,9 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         machines = checked_machines(state_machine, groups, member_id)
         self._credentials = credentials = Credentials(config)
         self._redis = RedisClients(redis, redis_listen, redis_password, io_threads, self._share, self._first_map)
-        facts = HostFacts(state_machine, config, cluster_id, member_id, placement.host, credentials.clients)
+        facts = HostFacts(
+            state_machine, config, cluster_id, member_id, placement.host, credentials.clients, machines.other_groups
+        )
         # Members address each other's front ends by position, so the first one stays first.
         factories: list[FrontEndFactory] = [self._redis, *front_ends]
         fronts = tuple(front for make in factories if (front := make(facts)) is not None)
@@ -155,9 +158,8 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
 
         core, roster = self._open(identity, placement, machines, config, fronts)
         warn_about_groups(groups, member_id, config, serves_redis=self._redis.front is not None)
-        edge = None if machines.in_python is None else MachineEdge(core)
         events = self._assemble(gevent_aware(core), roster, machines, config)
-        self._start(events, edge, machines.in_python)
+        self._start(core, events, machines.in_python)
 
     def _open(
         self, identity: uuid.UUID, placement: Placement, machines: Machines, config: Config, fronts: tuple[Any, ...]
@@ -252,11 +254,21 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         )
         return events
 
-    def _start(self, events: EventPump, edge: MachineEdge | None, machine: CheckedMachine | None) -> None:
+    def _start(self, core: HostCore, events: EventPump, machine: CheckedMachine | None) -> None:
         """Start the host's threads, and those in Python."""
         try:
+            if machine is not None:
+                # It imports asyncio, which a keeper does without.
+                from tenure.engine._runtime.machine_runner import MachineRunner
+
+                self._runner = MachineRunner(core, machine, self._lifecycle, self._directory, self._config)
             self._host.start()
-            self._run(events, None if edge is None or machine is None else self._begin(edge, machine))
+            if self._runner is not None:
+                self._runner.start()
+                self._guarded_machine = self._runner.guard
+                self._lifecycle.before_stop(self._drain_applying(self._host))
+            self._lifecycle.pump("tenure-events", events.run)
+            weakref.finalize(self._calls, self._lifecycle.abandon).atexit = False
             note_machine(self._directory, in_python=machine is not None, sync=self._config.fsync != "never")
             if self._credentials.can_change:
                 follow = partial(self._credentials.follow, self._host, self._lifecycle)
@@ -265,33 +277,6 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             with contextlib.suppress(Timeout):
                 self._lifecycle.close(graceful=False)
             raise
-
-    def _begin(self, edge: MachineEdge, machine: CheckedMachine) -> ApplyPump:
-        """Give a Python state machine its initial state. The host is already running."""
-        from tenure.engine._runtime.guarded_machine import (
-            GuardedMachine,
-        )  # imports asyncio, which a keeper does without
-
-        sync = self._config.fsync != "never"
-        applied, first = start_machine(machine, edge, self._directory, sync=sync)
-        member, lifecycle = self.member_id, self._lifecycle
-        self._guarded_machine = guard = GuardedMachine(
-            getattr(machine.machine, "_shown_to_readers", machine.machine),
-            applied,
-            applied=self._core.applied,
-            lifecycle=lifecycle,
-            config=self._config,
-            member=member,
-        )
-        limit_s = self._config.apply_limit_s
-        return ApplyPump(edge, lifecycle, machine, guard, member=member, applied=applied, first=first, limit_s=limit_s)
-
-    def _run(self, events: EventPump, applying: ApplyPump | None) -> None:
-        self._lifecycle.pump("tenure-events", events.run)
-        if applying is not None:
-            self._lifecycle.pump("tenure-apply", applying.run)
-            self._lifecycle.before_stop(self._drain_applying(self._host))
-        weakref.finalize(self._calls, self._lifecycle.abandon).atexit = False
 
     @staticmethod
     def _drain_applying(core: HostCore) -> Callable[[], bool]:
@@ -320,13 +305,14 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         clock = clock_notices(self._core.member_id, self.state_machine)
         certificates = certificate_notices(self._core.member_id, self._credentials.expiries)
         full = self._full_store.notices()
-        hung = hang_notices(self._core.member_id, self._hung_index)
-        return (*self._membership_status.notices, *self._replacer.notices, *clock, *certificates, *full, *hung)
+        hung = hang_notices(self._core.member_id, self._core.gauges()["hung_index"])
+        machine = hung if self._runner is None else (*hung, *self._runner.notices())
+        stuck = health_notices(self._core.member_id, [group._core.gauges() for group in self.groups])
+        membership = (*self._membership_status.notices, *self._replacer.notices)
+        return (*membership, *clock, *certificates, *full, *machine, *stuck)
 
-    @property
-    def _hung_index(self) -> int:
-        """The index of the command for which `apply` has exceeded its limit; 0 if none."""
-        return self._core.gauges()["hung_index"]
+    def _snapshot_failure(self) -> SnapshotFailure | None:
+        return None if self._runner is None else self._runner.snapshots.failure
 
     @property
     def port(self) -> int:

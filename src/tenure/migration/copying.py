@@ -21,7 +21,7 @@ from tenure.migration.dump_file import DumpFile, write_dump
 from tenure.migration.encoder import encode
 from tenure.migration.files import new_file
 from tenure.migration.large_values import oversized, write_in_parts
-from tenure.migration.left_out import LeftOut
+from tenure.migration.left_out import SKIP_IT, LeftOut
 from tenure.migration.other_formats import LOAD_THE_LOG, why_no_file
 from tenure.migration.parts import PART_BYTES, in_parts
 from tenure.migration.report import MigrationError, NothingFound, Report
@@ -39,7 +39,7 @@ from tenure.migration.values import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
     from tenure.migration.report import Progress
     from tenure.migration.values import Entry, Value
@@ -52,6 +52,8 @@ REST_OF_IMPORT = "the rest of an import into the source"
 LEFT_OVER = "left by the unfinished import, and not in the source"
 MEND_LINK = "repair the link, or send REPLICAOF NO ONE to the replica if the primary is lost for good"
 INTO_FIRST_GROUP = "all keys go there, and a ShardedCoordinator finds only those that this group owns"
+OUT_OF_REACH = "the keys of the other groups are left out; `tenure backup` saves them all"
+USE_A_BACKUP = "save them with `tenure backup`, or read them from `ShardedCoordinator.kv` in the host's program"
 PRIMARY_S = 30.0  # by default, a primary pings its replicas every 10 seconds
 FATAL = ("OOM ", "READONLY ", "MISCONF ", "NOAUTH ")  # errors that every further key would get, too
 
@@ -65,6 +67,7 @@ def copy_to_server(
     check: bool,
     drop_field_ttls: bool = False,
     allow_empty: bool = False,
+    skip_databases: Sequence[int] = (),
 ) -> Report:
     """Copy from the URL or the file `source` to the URL `target`."""
     with connected(target) as server, open_source(source, server, progress) as origin:
@@ -72,12 +75,12 @@ def copy_to_server(
             raise MigrationError(f"{server.name} is too old: the target must be Redis 7.0 or later, Valkey or tenure")
         server.note_groups(progress, INTO_FIRST_GROUP)
         copier = Copier(server, replace=replace, drop_field_ttls=drop_field_ttls)
-        if server.has_groups or (isinstance(origin, Server) and origin.has_groups):
-            copier.left_out = LeftOut()
+        has_groups = server.has_groups or (isinstance(origin, Server) and origin.has_groups)
+        copier.left_out = left_out = LeftOut(copier.report, skip_databases, has_groups)
         if isinstance(origin, Server):
-            origin.left_out = copier.left_out
+            origin.left_out = left_out
             inspect_source(origin, progress, copier.report)
-            if copier.left_out is not None and origin.is_tenure and server.is_tenure:
+            if has_groups and origin.is_tenure and server.is_tenure:
                 warn_of_lower_versions(origin, server, progress)
         if not allow_empty:
             require_contents(origin, copier, progress)
@@ -85,8 +88,7 @@ def copy_to_server(
             take_over(server, replace=replace)
         copied, compared = Census(), Census()
         copier.write(copied.counting(origin.entries(progress, "copying")))
-        if copier.left_out is not None:
-            copier.left_out.report(progress)
+        left_out.announce(progress)
         copier.load_libraries(origin.libraries())
         if isinstance(origin, DumpFile) and origin.is_base_of_log:
             copier.report.refused["the writes in the .incr.aof files"] = AOF_BASE
@@ -112,7 +114,9 @@ def warn_of_lower_versions(source: Server, target: Server, progress: Progress) -
 
 def inspect_source(source: Server, progress: Progress, report: Report) -> None:
     """Report what the source itself lacks. No comparison with the source could find that."""
-    source.note_groups(progress, "the keys of the other groups are left out; `tenure backup` saves them all")
+    source.note_groups(progress, OUT_OF_REACH)
+    if count := source.keys_of_other_groups():
+        report.refused[f"{count} keys of the other groups"] = USE_A_BACKUP
     if source.has_unfinished_import():
         source.holds_ttls = True
         report.refused[REST_OF_IMPORT] = f"{UNFINISHED}; {FINISH_IT}"
@@ -171,12 +175,13 @@ def copy_to_file(
     check: bool,
     drop_field_ttls: bool = False,
     allow_empty: bool = False,
+    skip_databases: Sequence[int] = (),
 ) -> Report:
     """Write the contents of the server at the URL `source` to a dump file."""
     with connected(source) as server, new_file(path, replace=replace) as file, without_restart(server):
         copier = Copier(server, drop_field_ttls=drop_field_ttls, target_is_original=True)
         report, written = copier.report, set()
-        server.left_out = LeftOut() if server.has_groups else None
+        server.left_out = left_out = LeftOut(report, skip_databases, server.has_groups)
         inspect_source(server, progress, report)
         if not allow_empty:
             require_contents(server, copier, progress)
@@ -190,8 +195,7 @@ def copy_to_file(
 
         write_dump(file, server.libraries(), entries(), compress=path.suffix == ".gz")
         report.copied = len(written)
-        if server.left_out is not None:
-            server.left_out.report(progress)
+        left_out.announce(progress)
         if copier.has_written_field_ttls:
             progress.note(NEWER_FILE)
         if check:
@@ -323,7 +327,7 @@ class Copier:
     target_is_original: bool = False  # the entries were read from it, and it is only compared with
     report: Report = field(default_factory=Report)
     has_written_field_ttls: bool = False
-    left_out: LeftOut | None = None  # with groups on either side
+    left_out: LeftOut | None = None
 
     def as_copied(self, entry: Entry) -> Entry:
         """The entry as the target should have it."""
@@ -339,16 +343,17 @@ class Copier:
             value = entry.value
             if isinstance(value, Collection) and not value.elements:
                 continue  # all its fields have expired
-            if self.left_out is not None and not self.left_out.admits(entry.database, entry.key):
-                continue
             if entry.expires_ms is not None and entry.expires_ms <= now_ms() and not self.hold_ttls:
+                continue
+            if self.left_out is not None and not self.left_out.admits(entry.database, entry.key):
                 continue
             if (entry.database, entry.key) == (0, CHECKPOINT):  # only a dump file yields it
                 self.report.refused[REST_OF_IMPORT] = f"{UNFINISHED}; finish that import, and make a new dump"
             elif isinstance(value, Unsupported):
                 self._refuse(entry, value.reason)
             elif not has_database(entry.database):
-                self._refuse(entry, f"{self.target.name} has no database {entry.database}")
+                remedy = "" if self.left_out is None else f"; {SKIP_IT.format(entry.database)}"  # --follow has none
+                self._refuse(entry, f"{self.target.name} has no database {entry.database}{remedy}")
             else:
                 yield self.as_copied(entry)
 

@@ -1,7 +1,8 @@
-"""`LeftOut`: what a copy from or into a store with several groups skips.
+"""`LeftOut`: the keys that a copy skips, on request or because a store with several groups takes part.
 
 Such a store has only database 0 for Redis clients. The records of limits and schedules lie in the group that their
-limit or schedule belongs to, which their own keys do not tell.
+limit or schedule belongs to, which their own keys do not tell. Those records and the results of `cached` are only
+listed. Any other key that stays behind counts as not copied, unless the operator has skipped its database.
 """
 
 from __future__ import annotations
@@ -9,16 +10,24 @@ from __future__ import annotations
 import dataclasses
 from typing import TYPE_CHECKING
 
-from tenure._api.groups import OWN_RECORDS
-from tenure.migration.unfinished import CHECKPOINT
+from tenure._api.caching.keys import PREFIX as CACHED
+from tenure._api.schedules.records import RECORDS, REQUESTS
 from tenure.migration.values import label
 
 if TYPE_CHECKING:
-    from tenure.migration.report import Progress
+    from collections.abc import Collection
 
-__all__ = ["LeftOut"]
+    from tenure.migration.report import Progress, Report
+
+__all__ = ["SKIP_IT", "LeftOut"]
 
 LISTED = 10
+OWN_PREFIXES = (b"tenure:limit:", RECORDS, REQUESTS, CACHED)
+SKIP_IT = "to leave the database behind, add --skip-database {}"
+ONE_DATABASE = "a store with several groups has only database 0"
+MISPLACED = (
+    "it lies in another group than its slot says, where Redis clients cannot read it: store it under another name"
+)
 
 
 @dataclasses.dataclass(slots=True)
@@ -26,28 +35,57 @@ class LeftOut:
     """What one copy has skipped so far.
 
     Attributes:
-        databases: the other databases, with their numbers of keys; 0: unknown.
-        records: the keys of tenure's own records.
+        report: gets the users' keys among them.
+        skipped: the databases that the operator does not want.
+        has_groups: whether the source or the target has several groups.
+        databases: the databases that were left out, with their numbers of keys; 0: unknown.
+        records: the keys of tenure's own records in database 0.
     """
 
+    report: Report
+    skipped: Collection[int]
+    has_groups: bool
     databases: dict[int, int] = dataclasses.field(default_factory=dict)
     records: set[bytes] = dataclasses.field(default_factory=set)
 
-    def admits(self, database: int, key: bytes) -> bool:
-        """Return whether a key is copied. Otherwise it is noted."""
-        if database:
-            self.databases.setdefault(database, 0)
-            return False
-        if key.startswith(OWN_RECORDS) and key != CHECKPOINT:  # that one is reported as an error
-            self.records.add(key)
-            return False
-        return True
+    def to_scan(self, counts: dict[int, int], *, source_has_groups: bool) -> dict[int, int]:
+        """Return those of a server's databases, with their numbers of keys, whose keys `admits` must see.
 
-    def report(self, progress: Progress) -> None:
+        The other databases of a store with several groups cannot be scanned. Only `cached` writes there.
+        """
+        self.databases |= {database: count for database, count in counts.items() if self._excludes(database)}
+        return {
+            database: count
+            for database, count in counts.items()
+            if database not in self.skipped and not (database and source_has_groups)
+        }
+
+    def admits(self, database: int, key: bytes, *, is_misplaced: bool = False) -> bool:
+        """Return whether a key is copied. Otherwise it is noted.
+
+        `is_misplaced` says that it was found in a group that does not own its slot.
+        """
+        if self._excludes(database):
+            self.databases.setdefault(database, 0)
+            if database not in self.skipped and not key.startswith(CACHED):
+                self.report.refused[label(database, key)] = f"{ONE_DATABASE}; {SKIP_IT.format(database)}"
+        elif self.has_groups and key.startswith(OWN_PREFIXES):
+            self.records.add(key)
+        elif is_misplaced:
+            self.report.refused[label(database, key)] = MISPLACED
+        else:
+            return True
+        return False
+
+    def _excludes(self, database: int) -> bool:
+        return database in self.skipped or (self.has_groups and database != 0)
+
+    def announce(self, progress: Progress) -> None:
         """List what was left out."""
         for database, count in sorted(self.databases.items()):
             size = f" with {count} keys" if count else ""
-            progress.note(f"left out: database {database}{size}, since a store with several groups has only database 0")
+            why = "as --skip-database says" if database in self.skipped else f"since {ONE_DATABASE}"
+            progress.note(f"left out: database {database}{size}, {why}")
         if self.records:
             names = ", ".join(label(0, key) for key in sorted(self.records)[:LISTED])
             more = f" and {len(self.records) - LISTED} more" if len(self.records) > LISTED else ""

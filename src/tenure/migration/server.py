@@ -10,6 +10,7 @@ import re
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._api.checked_state import NEWEST_VERSION
+from tenure._api.groups import SLOTS, slot_of
 from tenure.migration import held_ttls
 from tenure.migration.connection import Connection, ErrorReply, display_name, retrying
 from tenure.migration.decoder import decode_payload
@@ -50,7 +51,7 @@ class Server:
 
     Attributes:
         holds_ttls: whether an import holds the server's TTLs. Entries then have the dates that the switch will set.
-        left_out: if it is set, listings skip what a copy with groups leaves out, and count it there.
+        left_out: if it is set, listings skip what the copy leaves out, and count it there.
     """
 
     def __init__(self, url: str) -> None:
@@ -166,6 +167,10 @@ class Server:
                 f"warning: {self.name} has {groups} groups, and Redis clients reach only the first: {consequence}"
             )
 
+    def keys_of_other_groups(self) -> int:
+        """How many users' keys the other groups of such a member have; 0 if its release does not tell."""
+        return int(self.info(b"server").get("keys_of_other_groups", 0))
+
     @functools.cached_property
     def skew_ms(self) -> int:
         """How far the server's clock is ahead of this machine's; 0 if they nearly agree, so that dates stay exact."""
@@ -256,10 +261,9 @@ class Server:
         """Every key once, in batches of one database."""
         counts = self.key_counts()
         if self.left_out is not None:
-            self.left_out.databases |= {database: count for database, count in counts.items() if database}
-            counts = {0: counts.get(0, 0)}
+            counts = self.left_out.to_scan(counts, source_has_groups=self.has_groups)
         progress.begin(activity, sum(counts.values()))
-        for database, node in itertools.product(counts, self.groups):
+        for database, (group, node) in itertools.product(counts, enumerate(self.groups)):
             seen = set() if database else {CHECKPOINT}  # SCAN may repeat a key, and Redis refuses a file that does
             cursor = None
             while cursor != b"0":
@@ -268,8 +272,14 @@ class Server:
                 )
                 keys = [key for key in dict.fromkeys(found) if key not in seen]
                 seen.update(keys)
-                yield database, keys if self.left_out is None else [key for key in keys if self.left_out.admits(0, key)]
+                yield database, [key for key in keys if self._is_wanted(database, key, group)]
                 progress.advance(len(keys))
+
+    def _is_wanted(self, database: int, key: bytes, group: int) -> bool:
+        if self.left_out is None:
+            return True
+        is_misplaced = self.has_groups and slot_of(key) * len(self.groups) // SLOTS != group
+        return self.left_out.admits(database, key, is_misplaced=is_misplaced)
 
     def existing(self, database: int, keys: list[bytes]) -> set[bytes]:
         """Those of the keys that exist."""

@@ -16,7 +16,8 @@ from tenure._process.waiting import Notifier
 from tenure.config import refuse
 from tenure.engine._membership.status import named
 from tenure.errors import Closed, CommandUnavailable, OutcomeUnknown, Overloaded, TenureError, Timeout
-from tenure.replicated._commands import mismatch, name_in
+from tenure.replicated._commands import declared_by, mismatch, name_in
+from tenure.replicated._machine import KNOWS_RAISES, CallForm
 
 if TYPE_CHECKING:
     from tenure.engine.native import NativeEngine
@@ -45,7 +46,7 @@ class Announcements:
         self._machine = machine
         self._ended = Notifier()
         self._error: TenureError | None = None
-        self._allowed: tuple[object, dict[Shape, str]] = (None, {})  # for one value of `machine.announced`
+        self._allowed: tuple[object, dict[Shape, CallForm]] = (None, {})  # for one value of `last_announced`
         self.is_ready = False
         threading.Thread(target=self._run, name="tenure-announce", daemon=True).start()
 
@@ -86,12 +87,14 @@ class Announcements:
     def wait(self, limit_s: float) -> None:
         """Wait until `is_ready`."""
         self._engine._calls.check()
+        self._machine.is_awaited = True
         self._ended.wait_for(self._has_ended, limit_s)
         self._check_ready()
 
     async def wait_async(self, limit_s: float) -> None:
         """Like `wait`, for asyncio."""
         self._engine._calls.check()
+        self._machine.is_awaited = True
         await self._ended.wait_for_async(self._has_ended, limit_s)
         self._check_ready()
 
@@ -108,11 +111,11 @@ class Announcements:
 
     # ------------------------------------------------------------------------------------------------------- calls
 
-    def allowed(self, shape: Shape) -> str | None:
-        """Return the command's name if `check` has accepted such a call, and no member has announced itself since."""
-        announced, names = self._allowed
+    def allowed(self, shape: Shape) -> CallForm | None:
+        """Return what `check` has returned for such a call, if no member has announced itself since."""
+        announced, forms = self._allowed
         try:
-            return names.get(shape) if announced is self._machine.announced else None
+            return forms.get(shape) if announced is self._machine.last_announced else None
         except TypeError:  # no method is unhashable
             return None
 
@@ -131,23 +134,31 @@ class Announcements:
         return name
 
     def current(self, _: object) -> Announced:
-        """A function for `Coordinator.read`. Outside a read, a rollback may show announcements of long ago."""
-        return self._machine.announced
+        """A function for `Coordinator.read`. The result includes every announcement that was acknowledged."""
+        return self._machine.last_announced
 
-    def check(self, name: str, shape: Shape, announced: Announced) -> None:
+    def check(self, name: str, shape: Shape, announced: Announced) -> CallForm:
         """Raise `CommandUnavailable` unless all members accept the call, given the result of `current`."""
-        if ids := lacking(announced, name, shape):
-            membership = self._engine.configuration()
-            if ids := tuple(id for id in ids if membership.member(id) is not None):
-                raise CommandUnavailable(
-                    f"the command {name} is missing on {named(ids)}, or takes other arguments there: "
-                    "start the same version there, or remove a member that is gone for good",
-                    members=ids,
-                )
+        if ids := self._members_among(lacking(announced, name, shape)):
+            raise CommandUnavailable(
+                f"the command {name} is missing on {named(ids)}, or takes other arguments there: "
+                "start the same version there, or remove a member that is gone for good",
+                members=ids,
+            )
+        declared = declared_by(type(self._machine.owner), name)
+        if declared and self._members_among(tuple(id for id in announced if KNOWS_RAISES not in announced[id])):
+            return CallForm(name)  # not remembered, since the removal of a member comes without an announcement
         allowed = self._allowed
         if allowed[0] is not announced or len(allowed[1]) >= MAX_SHAPES:
             allowed = self._allowed = (announced, {})
-        allowed[1][shape] = name
+        form = allowed[1][shape] = CallForm(name, declared)
+        return form
+
+    def _members_among(self, ids: tuple[int, ...]) -> tuple[int, ...]:
+        if not ids:
+            return ()
+        membership = self._engine.configuration()
+        return tuple(id for id in ids if membership.member(id) is not None)
 
 
 def lacking(announced: Announced, name: str, shape: Shape) -> tuple[int, ...]:

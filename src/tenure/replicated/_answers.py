@@ -14,7 +14,7 @@ from __future__ import annotations
 import pickle
 from collections import OrderedDict
 
-from tenure.replicated._attributes import PROTOCOL
+from tenure.replicated._appendix import PROTOCOL
 
 __all__ = ["FORGOTTEN", "AnswerTable"]
 

@@ -9,37 +9,35 @@ The object keeps its identity through a restore, and no pickle names its class. 
 
 from __future__ import annotations
 
+import contextlib
 import copyreg
-import io
-import pickle
-from typing import Any, NoReturn, TypeAlias
+import inspect
+import sys
+import types
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from tenure.config import refuse
+from tenure.replicated._pickling import Writer, dumps, replicated_object
+from tenure.replicated._unpickling import Reader, loads
 
-__all__ = ["PROTOCOL", "Attributes", "InitialValues"]
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
 
-PROTOCOL = 5  # of pickle; fixed, since members may run different versions of Python
+    from tenure.replicated._class_attributes import ClassAttributes
+
+__all__ = [
+    "Attributes",
+    "InitialValues",
+    "check_constructors",
+    "replicated_object",
+]  # pickles name the last one in this module
 
 # The names of some attributes, and one pickle of their values, so that they can share objects.
 InitialValues: TypeAlias = tuple[tuple[str, ...], bytes]
 
 
-def replicated_object() -> NoReturn:
-    """Stands for the user's object in pickles, which name this function. `Unpickler` replaces it."""
-    raise pickle.UnpicklingError("this pickle is a part of a replicated object")
-
-
-class Unpickler(pickle.Unpickler):
-    """Resolves references to the user's object."""
-
-    def __init__(self, data: bytes, owner: object) -> None:
-        super().__init__(io.BytesIO(data))
-        self._owner = owner
-
-    def find_class(self, module: str, name: str) -> Any:
-        if (module, name) == (__name__, replicated_object.__name__):
-            return lambda: self._owner
-        return super().find_class(module, name)
+class StandIn:
+    """Takes the place of the user's object in a copy of its state."""
 
 
 class Attributes:
@@ -47,15 +45,19 @@ class Attributes:
 
     Attributes:
         owner: the user's object.
+        of_class: the attributes of its classes, while an engine uses the object.
     """
 
     def __init__(self, owner: object) -> None:
         """Take over a new object. Raises `InvalidArgument` if its state cannot be replicated."""
         check_layout(owner)
         self.owner = owner
+        self.of_class: ClassAttributes | None = None
         self._placeholders = {name: self._pickled_attribute(name) for name in vars(owner)}
         self._own_names = frozenset(vars(owner))
-        self._own_values = self._dumps(vars(owner))
+        writer = Writer(owner)
+        self._own_values = writer.dumps(vars(owner))
+        self._own_classes = writer.classes
         self._announced: frozenset[str] = frozenset()
         self._unreadable: list[InitialValues] = []  # of a later version, whose classes this one cannot import
 
@@ -67,21 +69,45 @@ class Attributes:
         values = {name: value for name, value in self._loads(self._own_values).items() if name not in announced}
         return tuple(values), self._dumps(values)
 
-    def adopt(self, initial: InitialValues) -> None:
+    def adopt(self, initial: InitialValues, waits_for_imports: Callable[[], bool]) -> None:
         """Apply the initial values of an announcement."""
         names = tuple(name for name in initial[0] if name not in self._announced)
         if names:
-            self._assign((names, initial[1]))
+            self._assign((names, initial[1]), waits_for_imports)
             self._announced = self._announced.union(names)
 
-    def dump(self) -> bytes:
-        """Return the whole state."""
+    def dump(self, writer: Writer) -> bytes:
+        """Return the whole state. `writer` is a new one for the owner."""
         values = {name: value for name, value in dict(vars(self.owner)).items() if not self._is_placeholder(name)}
-        return self._dumps((values, sorted(self._announced), self._unreadable))
+        of_class = None if self.of_class is None else self.of_class.changed(writer.between_frames)
+        return writer.dumps((values, sorted(self._announced), self._unreadable), of_class)
+
+    def can_be_copied(self, writer: Writer) -> bool:
+        """Whether a copy of what `writer` has written would run no `__del__`, and would consist of new objects."""
+        classes = (*writer.classes, *self._own_classes)
+        return not any(hasattr(cls, "__del__") or may_reuse_objects(cls) for cls in classes)
+
+    def load_on_trial(self, data: bytes) -> None:
+        """Raise if a start could not load the result of `dump`. Any thread.
+
+        The stand-in is of the owner's class only meanwhile, so that the `__del__` of that class never runs for it.
+        """
+        stand_in = StandIn()
+        try:
+            with contextlib.suppress(TypeError):  # the class has another layout
+                object.__setattr__(stand_in, "__class__", type(self.owner))
+            with contextlib.suppress(Exception):  # as at a start, where `__init__` has run
+                vars(stand_in).update(loads(self._own_values, stand_in))
+            Reader(stand_in).loads(data)
+        finally:
+            object.__setattr__(stand_in, "__class__", StandIn)
+            vars(stand_in).clear()
 
     def load(self, data: bytes) -> None:
         """Replace the state with the result of `dump`."""
-        values, announced, unreadable = self._loads(data)
+        (values, announced, unreadable), of_class = Reader(self.owner).loads(data)
+        if self.of_class is not None:
+            self.of_class.restore(of_class or {})
         current = vars(self.owner)
         current.clear()
         current.update(values)
@@ -92,10 +118,10 @@ class Attributes:
             current.update({name: value for name, value in self._loads(self._own_values).items() if name in missing})
             self._placeholders = {name: self._pickled_attribute(name) for name in missing}
 
-    def _assign(self, initial: InitialValues) -> None:
+    def _assign(self, initial: InitialValues, waits_for_imports: Callable[[], bool] | None = None) -> None:
         names, data = initial
         try:
-            values = self._loads(data)
+            values = loads(data, self.owner, waits_for_imports)
         except Exception:
             if not self._own_names.isdisjoint(names):
                 raise
@@ -125,17 +151,32 @@ class Attributes:
         return data
 
     def _dumps(self, value: object) -> bytes:
-        stream = io.BytesIO()
-        pickler = pickle.Pickler(stream, PROTOCOL)
-        pickler.dispatch_table = {**copyreg.dispatch_table, type(self.owner): self._reduce}
-        pickler.dump(value)
-        return stream.getvalue()
-
-    def _reduce(self, value: object) -> Any:
-        return (replicated_object, ()) if value is self.owner else value.__reduce_ex__(PROTOCOL)
+        return dumps(value, self.owner)
 
     def _loads(self, data: bytes) -> Any:
-        return Unpickler(data, self.owner).load()
+        return loads(data, self.owner)
+
+
+def may_reuse_objects(cls: type) -> bool:
+    """Whether its `__new__` may return a live object, as a singleton's does. pickle would set that one's state back."""
+    new: object = cls.__new__
+    if not isinstance(new, types.FunctionType) or issubclass(cls, tuple):
+        return False
+    return str(new.__module__).partition(".")[0] not in sys.stdlib_module_names
+
+
+def check_constructors(classes: Iterable[type]) -> None:
+    """Raise if pickle cannot call a class's own `__new__`. This much can be checked without making a copy."""
+    for cls in classes:
+        pickles_itself = any(
+            getattr(cls, name, None) is not getattr(object, name, None)
+            for name in ("__reduce_ex__", "__reduce__", "__getnewargs__", "__getnewargs_ex__")
+        )
+        if may_reuse_objects(cls) and not pickles_itself and cls not in copyreg.dispatch_table:
+            try:
+                inspect.signature(cls.__new__).bind(cls)
+            except TypeError as error:
+                raise TypeError(f"{cls.__qualname__}.__new__ needs __getnewargs__: {error}") from None
 
 
 def check_layout(owner: object) -> None:

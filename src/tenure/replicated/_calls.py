@@ -14,14 +14,16 @@ from typing import TYPE_CHECKING, Any, cast
 
 from tenure.errors import CommandFailed, OutcomeUnknown, TenureError
 from tenure.replicated._announcements import Announcements
-from tenure.replicated._machine import CALL, CANCEL, CANCELLED, HEAD, encode_call, result_of
+from tenure.replicated._machine import CALL, CANCEL, HEAD
+from tenure.replicated._outcomes import CANCELLED, result_of
 
 if TYPE_CHECKING:
     from tenure.coordinator.coordinator import Coordinator
     from tenure.engine.native import NativeEngine
     from tenure.engine.protocol import ProposalResult
     from tenure.replicated._announcements import Shape
-    from tenure.replicated._machine import ReplicatedMachine
+    from tenure.replicated._commands import Declared
+    from tenure.replicated._machine import CallForm, ReplicatedMachine
 
 __all__ = ["Calls"]
 
@@ -35,10 +37,11 @@ class Attempts:
         request: what to propose next.
     """
 
-    def __init__(self, request: bytes, deadline_s: float, error: TenureError) -> None:
+    def __init__(self, request: bytes, declared: Declared, deadline_s: float, error: TenureError) -> None:
         if not isinstance(error, OutcomeUnknown | CommandFailed):
             raise error  # no copy has run, or can
         self.request = request
+        self._declared = declared
         self._deadline_s = deadline_s
         self._failure: CommandFailed | None = None
         self.failed(error)
@@ -63,7 +66,7 @@ class Attempts:
         """Interpret the table's answer."""
         if self._failure is not None and answer == CANCELLED:
             raise self._failure
-        return result_of(answer)
+        return result_of(answer, self._declared)
 
 
 class Calls:
@@ -82,38 +85,38 @@ class Calls:
         self._check_caller()
         deadline_s = time.monotonic() + limit_s
         shape = (method, len(args), *kwargs)
-        if (name := self.announcements.allowed(shape)) is None:
-            name = self._check(shape, deadline_s)
+        if (form := self.announcements.allowed(shape)) is None:
+            form = self._check(shape, deadline_s)
             limit_s = deadline_s - time.monotonic()
-        call = encode_call(name, args, kwargs)
+        call = form.encode(args, kwargs)
         slot, number = self._take_slot()
         request = HEAD.pack(CALL, slot, number, self._applied.index) + call
         try:
             proposed = self._engine.propose(request, timeout=limit_s, repeatable=True)
         except TenureError as error:
-            return self._repeat(Attempts(request, deadline_s, error))
+            return self._repeat(Attempts(request, form.declared, deadline_s, error))
         finally:
             self._free.append((slot, number))
-        return result_of(proposed.value or b"")
+        return result_of(proposed.value or b"", form.declared)
 
     async def call_async(self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any], limit_s: float) -> Any:
         """See `AsyncReplicated.call`."""
         self._check_caller()
         deadline_s = time.monotonic() + limit_s
         shape = (method, len(args), *kwargs)
-        if (name := self.announcements.allowed(shape)) is None:
-            name = await self._check_async(shape, deadline_s)
+        if (form := self.announcements.allowed(shape)) is None:
+            form = await self._check_async(shape, deadline_s)
             limit_s = deadline_s - time.monotonic()
-        call = encode_call(name, args, kwargs)
+        call = form.encode(args, kwargs)
         slot, number = self._take_slot()
         request = HEAD.pack(CALL, slot, number, self._applied.index) + call
         try:
             proposed = await self._engine.aio.propose(request, timeout=limit_s, repeatable=True)
         except TenureError as error:
-            return await self._repeat_async(Attempts(request, deadline_s, error))
+            return await self._repeat_async(Attempts(request, form.declared, deadline_s, error))
         finally:
             self._free.append((slot, number))
-        return result_of(proposed.value or b"")
+        return result_of(proposed.value or b"", form.declared)
 
     def _check_caller(self) -> None:
         self._coordinator._check_may_wait("call")
@@ -127,19 +130,17 @@ class Calls:
             return secrets.randbits(64), 1
         return slot, number + 1
 
-    def _check(self, shape: Shape, deadline_s: float) -> str:
+    def _check(self, shape: Shape, deadline_s: float) -> CallForm:
         name = self.announcements.name_of(shape)
         self.announcements.wait(deadline_s - time.monotonic())
         announced = self._coordinator.read(self.announcements.current, timeout=deadline_s - time.monotonic())
-        self.announcements.check(name, shape, announced)
-        return name
+        return self.announcements.check(name, shape, announced)
 
-    async def _check_async(self, shape: Shape, deadline_s: float) -> str:
+    async def _check_async(self, shape: Shape, deadline_s: float) -> CallForm:
         name = self.announcements.name_of(shape)
         await self.announcements.wait_async(deadline_s - time.monotonic())
         announced = await self._coordinator.aio.read(self.announcements.current, timeout=deadline_s - time.monotonic())
-        self.announcements.check(name, shape, announced)
-        return name
+        return self.announcements.check(name, shape, announced)
 
     def _repeat(self, attempts: Attempts) -> Any:
         proposed: ProposalResult | None = None

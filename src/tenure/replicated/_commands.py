@@ -7,38 +7,66 @@ from __future__ import annotations
 
 import inspect
 import sys
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, overload
 
 from tenure.config import refuse
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-__all__ = ["Parameters", "command", "commands_of", "mismatch", "name_in"]
+__all__ = ["NEVER_DECLARED", "Declared", "Parameters", "command", "commands_of", "declared_by", "mismatch", "name_in"]
 
 Method = TypeVar("Method", bound="Callable[..., Any]")
 Parameters: TypeAlias = tuple[tuple[str, str, bool], ...]  # for each: its name, its kind, whether it has a default
 
-MARK = "_tenure_command"
+Declared: TypeAlias = tuple[type[Exception], ...]
+
+MARK = "_tenure_command"  # its value is the declared exceptions
+NEVER_DECLARED = (MemoryError, RecursionError)  # another member may have more memory or stack
 
 
-def command(method: Method) -> Method:
+@overload
+def command(method: Method, *, raises: type[Exception] | Declared = ()) -> Method: ...
+@overload
+def command(*, raises: type[Exception] | Declared = ()) -> Callable[[Method], Method]: ...
+def command(
+    method: Method | None = None, *, raises: type[Exception] | Declared = ()
+) -> Method | Callable[[Method], Method]:
     """Mark a method as a command, which `Replicated.call` runs on every member. The method itself stays as it is.
 
     A command must be deterministic: no clocks, random numbers, network or order of sets. To reject a call, raise
-    `tenure.errors.Refused` or a subclass before changing anything. Any other exception is rolled back.
+    `tenure.errors.Refused` or a declared exception before changing anything. Any other exception is rolled back.
 
     Args:
         method: an ordinary method. Its name identifies it in the log.
+        raises: the exceptions that are the call's answer, with their subclasses. The caller gets them, and nothing is
+            undone. `MemoryError` and `RecursionError` are always rolled back.
 
     Raises:
-        InvalidArgument: it is a coroutine, a generator, a static method or a class method.
+        InvalidArgument: it is a coroutine, a generator, a static method or a class method, or `raises` has something
+            other than subclasses of `Exception`.
     """
-    runs_later = (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)
-    if not inspect.isfunction(method) or any(test(inspect.unwrap(method)) for test in runs_later):
-        raise refuse("method", f"{method!r} is not an ordinary method: a command takes self, and cannot yield or await")
-    setattr(method, MARK, True)
-    return method
+    declared: tuple[Any, ...] = raises if isinstance(raises, tuple) else (raises,)
+    for one in declared:
+        if not isinstance(one, type) or not issubclass(one, Exception):
+            raise refuse("raises", f"{one!r} is not a subclass of Exception: write raises=(KeyError, ValueError)")
+        if issubclass(one, NEVER_DECLARED):
+            raise refuse("raises", f"{one.__name__} depends on the member, so it is always rolled back: leave it out")
+
+    def mark(method: Method) -> Method:
+        runs_later = (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)
+        if not inspect.isfunction(method) or any(test(inspect.unwrap(method)) for test in runs_later):
+            why = "a command takes self, and cannot yield or await"
+            raise refuse("method", f"{method!r} is not an ordinary method: {why}")
+        setattr(method, MARK, declared)
+        return method
+
+    return mark if method is None else mark(method)
+
+
+def declared_by(cls: type, name: str) -> Declared:
+    """Return the exceptions that a command declares. An override without `@command` keeps those of its base."""
+    return next((getattr(vars(base)[name], MARK) for base in cls.__mro__ if hasattr(vars(base).get(name), MARK)), ())
 
 
 def commands_of(cls: type) -> dict[str, Parameters]:

@@ -1,55 +1,65 @@
-"""`ReplicatedMachine`: the state machine around a user's object, and the bytes of its commands and answers.
+"""`ReplicatedMachine`: the state machine around a user's object, and the bytes of its commands.
 
-    CALL      slot, number, index (see `_answers.py`), a pickle of (name, args, kwargs)
+    CALL      slot, number, index (see `_answers.py`), a pickle of (name, args, kwargs), perhaps an appendix
     CANCEL    slot, number, index: no copy of this request runs from now on
     ANNOUNCE  a pickle of (member id, its commands, initial values)
 
-Refusals are ordinary answers here, so that the table keeps them and their class survives.
+Refusals and declared exceptions are ordinary answers here, so that the table keeps them and their class survives. The
+call says which exceptions are declared, not the code that runs it. So a replay decides as the first run did.
 """
 
 from __future__ import annotations
 
-import contextlib
 import pickle
+import pickletools
 import struct
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from tenure._process.signals import is_from_signal_handler
 from tenure.config import refuse
-from tenure.errors import OutcomeUnknown, Refused
-from tenure.machine import refusal_from_bytes, refusal_to_bytes
-from tenure.replicated._answers import FORGOTTEN, AnswerTable
-from tenure.replicated._attributes import PROTOCOL, Attributes
-from tenure.replicated._commands import commands_of
+from tenure.engine._runtime.object_machine import ObjectMachine
+from tenure.errors import Refused
+from tenure.replicated._answers import AnswerTable
+from tenure.replicated._appendix import FIELDS, RAISES, appendix, appendix_of
+from tenure.replicated._attributes import Attributes, check_constructors
+from tenure.replicated._class_attributes import ClassAttributes
+from tenure.replicated._commands import NEVER_DECLARED, commands_of, declared_by
+from tenure.replicated._fields import layouts_of, name_of
+from tenure.replicated._lengths import Lengths
+from tenure.replicated._outcomes import CANCELLED, encode_exception, encode_refusal, is_declared
+from tenure.replicated._pickling import Writer, dumps, plain_dumps
+from tenure.replicated._unpickling import NAMES_A_CLASS, Reader, loads
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
+    from tenure.engine._runtime.fingerprint import Reach
     from tenure.machine import Command
-    from tenure.replicated._commands import Parameters
+    from tenure.replicated._commands import Declared, Parameters
 
     Announced = Mapping[int, Mapping[str, Parameters]]
 
-__all__ = ["CALL", "CANCEL", "CANCELLED", "HEAD", "ReplicatedMachine", "encode_call", "result_of"]
+__all__ = ["CALL", "CANCEL", "HEAD", "KNOWS_RAISES", "CallForm", "ReplicatedMachine"]
 
 HEAD = struct.Struct("<BQQQ")
 CALL, CANCEL, ANNOUNCE = b"CXA"
 SNAPSHOT_FORMAT = b"tenure.replicated 1"
-
-# The first byte of an answer. A result is a bare pickle.
-RESULT, REFUSAL = pickle.PROTO[0], ord("!")
-CANCELLED = b"x"
+# A member announces this among its commands, where the snapshots of release 3dd9f532 keep it, too.
+KNOWS_RAISES = "<raises>"
 
 
-class ReplicatedMachine:
+class ReplicatedMachine(ObjectMachine):
     """Applies calls to the user's object.
 
     Attributes:
         commands: the commands of this member's class.
         announced: the commands of each member that has ever started, by id. It is replaced, never changed.
+        last_announced: the same for the last state that readers could see. A rollback does not replace it.
+        is_awaited: the program has used this member, perhaps during an import. So commands wait for no import any more.
     """
 
     def __init__(self, owner: object) -> None:
-        self._shown_to_readers = owner  # the engine passes it to the functions of `read`
         self.owner = owner
         self.commands = commands_of(type(owner))
         if not self.commands:
@@ -57,10 +67,37 @@ class ReplicatedMachine:
                 "factory", f"{type(owner).__name__} has no commands: mark the methods that change it with @command"
             )
         self.announced: Announced = {}
+        self.last_announced: Announced = self.announced
+        self.is_awaited = False
         self._methods = {name: getattr(type(owner), name) for name in self.commands}
         self._attributes = Attributes(owner)
         self._answers = AnswerTable()
+        self._lengths = Lengths(owner)
+        self._method_error: BaseException | None = None  # the last undeclared exception of a method itself
         self.state_hash = self._state_hash if hasattr(owner, "state_hash") else None
+
+    def open(self, reach: Reach, member_id: int) -> None:
+        """See `ObjectMachine`."""
+        self._attributes.of_class = ClassAttributes(self.owner, reach, member_id)
+
+    def close(self) -> None:
+        """See `ObjectMachine`."""
+        if self._attributes.of_class is not None:
+            self._attributes.of_class.close()
+
+    def admitting_readers(self) -> None:
+        """See `ObjectMachine`."""
+        self._lengths.note()
+        if self.announced is not self.last_announced:
+            is_same = self.announced == self.last_announced
+            self.announced = self.last_announced = self.last_announced if is_same else self.announced
+
+    def check_readers(self) -> None:
+        """See `ObjectMachine`."""
+        self._lengths.check()
+
+    def _waits_for_imports(self) -> bool:
+        return not self.is_awaited
 
     def _state_hash(self) -> bytes:
         """Before the first announcement, members may have different initial values."""
@@ -68,9 +105,12 @@ class ReplicatedMachine:
         digest: bytes = owner.state_hash() if self.announced else bytes(8)
         return digest
 
+    # ---------------------------------------------------------------------------------------------------- commands
+
     def announcement(self, member_id: int) -> bytes:
         """Return the command by which this member announces itself. Any thread."""
-        return bytes([ANNOUNCE]) + pickle.dumps((member_id, self.commands, self._attributes.unannounced()), PROTOCOL)
+        commands = {**self.commands, KNOWS_RAISES: ()}
+        return bytes([ANNOUNCE]) + plain_dumps((member_id, commands, self._attributes.unannounced()))
 
     def apply(self, batch: Sequence[Command]) -> tuple[bytes | None]:
         """See `StateMachine.apply`. A batch has one command."""
@@ -87,8 +127,8 @@ class ReplicatedMachine:
         return (answer,)
 
     def run(self, call: bytes) -> bytes:
-        """Run the result of `encode_call`, and return the answer. After an exception, the engine rolls back."""
-        name, args, kwargs = pickle.loads(call)
+        """Run the result of `CallForm.encode`, and return the answer. After an exception, the engine rolls back."""
+        name, args, kwargs = self._decode(call) if NAMES_A_CLASS in call else pickle.loads(call)
         method = self._methods.get(name)
         if method is None:
             raise LookupError(f"{type(self.owner).__name__} has no command {name}: run a version that has it")
@@ -96,7 +136,22 @@ class ReplicatedMachine:
             result = method(self.owner, *args, **kwargs)
         except Refused as refusal:
             return encode_refusal(refusal)
-        return pickle.dumps(result, PROTOCOL)
+        except Exception as error:
+            if is_declared(error, appendix_of(call).get(RAISES, ())):
+                return encode_exception(error)
+            self._method_error = error
+            raise
+        return dumps(result)
+
+    def _decode(self, call: bytes) -> Any:
+        """The fingerprint may not cover the arguments' classes.
+
+        An `ImportError` never permits a skip after a restart.
+        """
+        try:
+            return loads(call, None, self._waits_for_imports)
+        except Exception as error:
+            raise ImportError(f"the arguments cannot be unpickled: {error}") from error
 
     def _announce(self, data: bytes) -> None:
         if data[0] != ANNOUNCE:
@@ -104,12 +159,46 @@ class ReplicatedMachine:
                 "the log has a command that Replicated did not write: is this another machine's directory?"
             )
         member_id, commands, initial = pickle.loads(data[1:])
-        self._attributes.adopt(initial)
+        self._attributes.adopt(initial, self._waits_for_imports)
         self.announced = {**self.announced, member_id: commands}
+
+    def name_of(self, command: Command) -> str | None:
+        """See `ObjectMachine`."""
+        name = method_of(command)
+        return None if name is None else f"{type(self.owner).__name__}.{name}"
+
+    def remedy_for(self, command: Command, error: BaseException) -> str:
+        """See `ObjectMachine`."""
+        method_error, self._method_error = self._method_error, None
+        if error is not method_error or isinstance(error, NEVER_DECLARED):
+            return "The call was rolled back, which is slow: correct the command, its arguments or its result"
+        if isinstance(error, declared_by(type(self.owner), method_of(command) or "")):
+            return "The call was rolled back, since its caller did not declare that: upgrade all members"
+        return (
+            "The call was rolled back, which is slow. If the command raises that before its first change, declare it: "
+            f"@command(raises={type(error).__name__})"
+        )
+
+    # --------------------------------------------------------------------------------------------------- snapshots
 
     def snapshot(self) -> list[bytes]:
         """See `SnapshotMachine.snapshot`."""
-        return [SNAPSHOT_FORMAT, pickle.dumps(self.announced, PROTOCOL), self._answers.dump(), self._attributes.dump()]
+        return self._pieces(Writer(self.owner))
+
+    def snapshot_to_check(self) -> tuple[list[bytes], Callable[[], None]]:
+        """See `ObjectMachine`."""
+        pieces = self._pieces(writer := Writer(self.owner))
+        if not self._attributes.can_be_copied(writer):
+            return pieces, partial(check_constructors, writer.classes)
+        return pieces, partial(self._attributes.load_on_trial, pieces[-1])
+
+    def closing_snapshot(self, check_time: Callable[[], None]) -> list[bytes] | None:
+        """See `ObjectMachine`."""
+        pieces, of_class = self._pieces(Writer(self.owner, check_time)), self._attributes.of_class
+        return pieces if of_class is None or of_class.is_whole else None
+
+    def _pieces(self, writer: Writer) -> list[bytes]:
+        return [SNAPSHOT_FORMAT, plain_dumps(self.announced), self._answers.dump(), self._attributes.dump(writer)]
 
     def restore(self, pieces: Iterable[bytes]) -> None:
         """See `SnapshotMachine.restore`."""
@@ -122,55 +211,41 @@ class ReplicatedMachine:
         self.announced = pickle.loads(announced)
 
 
-def encode_call(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
-    """Raises `InvalidArgument` for arguments that members could not read."""
+def method_of(command: Command) -> str | None:
+    """Return the name in a call, without loading its arguments."""
+    if command.data[0] != CALL:
+        return None
     try:
-        call = pickle.dumps((name, args, kwargs), PROTOCOL)
-        pickle.loads(call)
-    except Exception as error:
-        raise refuse("args", f"the arguments of {name} cannot be sent, since pickle fails for them: {error}") from error
-    return call
+        return next(value for _, value, _ in pickletools.genops(command.data[HEAD.size :]) if isinstance(value, str))
+    except (ValueError, StopIteration):  # another machine has written the log
+        return None
 
 
-def encode_refusal(refusal: Refused) -> bytes:
-    """A subclass may have any constructor, so its fields are sent, each by itself: a bad one spoils no other."""
-    state = object.__getstate__(refusal)
-    attributes, slots = state if isinstance(state, tuple) else (state, {})
-    fields = {}
-    for name, value in {"__class__": type(refusal), "args": refusal.args, **(attributes or {}), **slots}.items():
-        with contextlib.suppress(Exception):  # a refusal must not cause a rollback
-            fields[name] = pickle.dumps(value, PROTOCOL)
-    return bytes([REFUSAL]) + pickle.dumps((fields, refusal_to_bytes(refusal)), PROTOCOL)
+class CallForm:
+    """Encodes the calls of one command.
 
+    Attributes:
+        declared: the exceptions that these calls declare.
+    """
 
-def decode_refusal(answer: bytes) -> Refused:
-    """The plain form stands in for the class, the message and the details where those cannot be unpickled."""
-    fields, text = pickle.loads(answer[1:])
-    plain = refusal_from_bytes(text)
-    try:
-        cls = pickle.loads(fields.pop("__class__"))
-        refusal: Refused = cls.__new__(cls)
-    except Exception:  # noqa: BLE001 - also if only a later version has the class
-        return plain
-    object.__setattr__(refusal, "args", plain.args)  # it may be a frozen dataclass
-    vars(refusal).update(details=plain.details)
-    for name, data in fields.items():
-        with contextlib.suppress(Exception):
-            object.__setattr__(refusal, name, pickle.loads(data))
-    return refusal
+    __slots__ = ("_appendix", "_name", "_raises", "declared")
 
+    def __init__(self, name: str, declared: Declared = ()) -> None:
+        self.declared = declared
+        self._name = name
+        self._raises = {RAISES: [name_of(cls) for cls in declared]}
+        self._appendix = appendix(self._raises)
 
-def result_of(answer: bytes) -> Any:
-    """Return the result in an answer, or raise its error."""
-    if answer[0] == RESULT:
+    def encode(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+        """Raises `InvalidArgument` for arguments that members could not read."""
         try:
-            return pickle.loads(answer)
+            call = plain_dumps((self._name, args, kwargs))
+            if NAMES_A_CLASS not in call:
+                return call + self._appendix
+            (reader := Reader()).loads(call)
         except Exception as error:
-            raise OutcomeUnknown(f"the command took effect, but its result cannot be unpickled: {error}") from error
-    if answer[0] == REFUSAL:
-        raise decode_refusal(answer)
-    assert answer == FORGOTTEN
-    raise OutcomeUnknown(
-        "the call is too old for the table of answers, or its result too large: it may have taken effect, but does not "
-        "run again"
-    )
+            if is_from_signal_handler(error):
+                raise
+            why = f"the arguments of {self._name} cannot be sent, since pickle fails for them: {error}"
+            raise refuse("args", why) from error
+        return call + appendix({FIELDS: layouts_of(reader.classes), **self._raises})

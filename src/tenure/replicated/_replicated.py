@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import copy
 import time
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Concatenate, Generic, ParamSpec, Self, TypeVar, cast
 
 from tenure._configuration.members import member_of
 from tenure._configuration.values import Directory, SettingsFile, location_of
@@ -128,6 +128,7 @@ class Replicated(Generic[State]):
         self.engine = engine
         self.coordinator = Coordinator(engine)
         self._endpoint = contextlib.ExitStack()
+        self._machine = cast("ReplicatedMachine", engine.state_machine)
         self._calls = Calls(self.coordinator)
         self._limit_s = engine.config.call_timeout_s
 
@@ -150,7 +151,9 @@ class Replicated(Generic[State]):
 
         Raises:
             Refused: the command raised this error, which keeps its class.
+            Exception: the command raised one that it declares with `raises`. It keeps its class and its arguments.
             CommandFailed: the command raised another exception, or its result cannot be pickled. It was rolled back.
+            Overloaded: the leader is busy with rollbacks; the call never takes effect.
             CommandUnavailable: some members run a version without this command; the error names them.
             InvalidArgument: the arguments do not suit the method, cannot be pickled, or are too large.
             Timeout: no leader took the call in time; it never takes effect.
@@ -166,13 +169,38 @@ class Replicated(Generic[State]):
 
         See `Coordinator.read`.
         """
+        self._machine.is_awaited = True
         if not self._calls.announcements.is_ready:
-            deadline_s = self._deadline_s(timeout)
-            self._calls.announcements.wait(deadline_s - time.monotonic())
-            timeout = deadline_s - time.monotonic()
+            timeout = self._left_when_ready_s(timeout)
         elif self._limit_s == self.engine.config.call_timeout_s and type(self).read is Replicated.read:
             vars(self)["read"] = self.coordinator.read  # under a lease, that is one compiled call
         return self.coordinator.read(function, timeout=self._limit_s if timeout is None else timeout, max_age=max_age)
+
+    def wait_for(
+        self, function: Callable[[State], Result], *, timeout: Duration | None = None, max_age: Duration | None = None
+    ) -> Result:
+        """Return the first true result of `function(state)`.
+
+        The function is called as by `read`, and again after commands. It may miss a passing state. Waiting sends no
+        message, also on a follower.
+
+        Args:
+            function: a plain function that takes the object and does not change it.
+            timeout: seconds to wait in all; None: as for calls; `math.inf`: no limit.
+            max_age: seconds by which the first state may be behind the group.
+
+        Raises:
+            Timeout: there was no true result in time.
+            Closed: the member was closed meanwhile.
+            InvalidArgument: it was called inside a command or a function given to `read`.
+        """
+        self.coordinator._check_may_wait("wait_for")
+        return self.coordinator._machine_reads().wait_for(function, self._left_when_ready_s(timeout), max_age)
+
+    def _left_when_ready_s(self, timeout: Duration | None) -> float:
+        deadline_s = self._deadline_s(timeout)
+        self._calls.announcements.wait(deadline_s - time.monotonic())
+        return deadline_s - time.monotonic()
 
     def _deadline_s(self, timeout: Duration | None) -> float:
         return time.monotonic() + (self._limit_s if timeout is None else as_seconds("timeout", timeout))
@@ -190,14 +218,16 @@ class Replicated(Generic[State]):
 
     @property
     def aio(self) -> AsyncReplicated[State]:
-        """`call`, `read` and `close` for asyncio."""
+        """`call`, `read`, `wait_for` and `close` for asyncio."""
         return AsyncReplicated(self)
 
     def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
         """Stop the member and its admin endpoint. A second call does nothing.
 
-        See `Coordinator.close`.
+        It stores a snapshot if that fits into the timeout, so that the next start need not run calls again. See
+        `Coordinator.close`.
         """
+        self._machine.is_awaited = True
         self._endpoint.close()
         self.coordinator.close(graceful=graceful, timeout=timeout)
 
@@ -216,8 +246,7 @@ class Replicated(Generic[State]):
         await self.aio.close()
 
     def __repr__(self) -> str:
-        machine: Any = self.engine.state_machine
-        return f"<Replicated {type(machine.owner).__name__}, member {self.engine.member_id} {self.engine.state}>"
+        return f"<Replicated {type(self._machine.owner).__name__}, member {self.engine.member_id} {self.engine.state}>"
 
 
 class AsyncReplicated(Generic[State]):
@@ -255,18 +284,39 @@ class AsyncReplicated(Generic[State]):
         See `Coordinator.read`.
         """
         member = self._member
+        member._machine.is_awaited = True
         if not member._calls.announcements.is_ready:
-            deadline_s = member._deadline_s(timeout)
-            await member._calls.announcements.wait_async(deadline_s - time.monotonic())
-            timeout = deadline_s - time.monotonic()
+            timeout = await self._left_when_ready_s(timeout)
         limit = member._limit_s if timeout is None else timeout
         return await member.coordinator.aio.read(function, timeout=limit, max_age=max_age)
+
+    async def wait_for(
+        self,
+        function: Callable[[State], Result],
+        *,
+        timeout: Duration | None = None,  # noqa: ASYNC109
+        max_age: Duration | None = None,
+    ) -> Result:
+        """Return the first true result of `function(state)`. The function runs in the event loop; no thread waits.
+
+        See `Replicated.wait_for`.
+        """
+        coordinator = self._member.coordinator
+        coordinator._check_may_wait("wait_for")
+        left_s = await self._left_when_ready_s(timeout)
+        return await coordinator._machine_reads().wait_for_async(function, left_s, max_age)
+
+    async def _left_when_ready_s(self, timeout: Duration | None) -> float:  # noqa: ASYNC109
+        deadline_s = self._member._deadline_s(timeout)
+        await self._member._calls.announcements.wait_async(deadline_s - time.monotonic())
+        return deadline_s - time.monotonic()
 
     async def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
         """Stop the member and its admin endpoint without blocking the event loop. A second call does nothing.
 
         See `Coordinator.close`.
         """
+        self._member._machine.is_awaited = True
         await asyncio.to_thread(self._member._endpoint.close)
         await self._member.coordinator.aio.close(graceful=graceful, timeout=timeout)
 

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Any
 from tenure.config import refuse
 from tenure.errors import Refused
 from tenure.machine import Command
-from tenure.replicated._attributes import PROTOCOL
-from tenure.replicated._commands import name_in
-from tenure.replicated._machine import ReplicatedMachine, encode_call, result_of
+from tenure.replicated._appendix import PROTOCOL
+from tenure.replicated._commands import declared_by, name_in
+from tenure.replicated._machine import CallForm, ReplicatedMachine
+from tenure.replicated._outcomes import result_of
 
 if TYPE_CHECKING:
     import random
@@ -43,7 +44,8 @@ def workload(factory: Callable[[], object], requests: Callable[[random.Random, i
         name = name_in(type(sample.owner), method)
         if name is None:
             raise refuse("requests", f"{method!r} is not a method of {type(sample.owner).__name__}")
-        return (Write if name in sample.commands else Read)(encode_call(name, tuple(args), {}))
+        call = CallForm(name, declared_by(type(sample.owner), name)).encode(tuple(args), {})
+        return (Write if name in sample.commands else Read)(call)
 
     def machine() -> SimulatedMachine:
         return SimulatedMachine(factory(), founding)
@@ -80,12 +82,14 @@ class SimulatedMachine:
     def query(self, data: bytes) -> bytes:
         name, args, _ = pickle.loads(data)
         machine = self._machine
+        declared = declared_by(type(machine.owner), name)
+        answer = machine.run(data) if name in machine.commands else None
         try:
-            if name in machine.commands:
-                return canonical(result_of(machine.run(data)))
-            return canonical(getattr(machine.owner, name)(*args))
-        except Refused as refusal:
-            return canonical(("refused", type(refusal).__name__, str(refusal)))
+            return canonical(getattr(machine.owner, name)(*args) if answer is None else result_of(answer, declared))
+        except Exception as error:
+            if not isinstance(error, (Refused, *declared)):
+                raise
+            return canonical(("refused", type(error).__name__, str(error)))
 
     def digest(self) -> bytes:
         return hashlib.sha256(canonical(vars(self._machine.owner))).digest()

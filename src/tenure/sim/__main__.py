@@ -26,17 +26,17 @@ if TYPE_CHECKING:
 
 RANDOM = "random"
 RANDOM_GRANTS = "random-grants"
-WANTED_NS = (10_000_000_000, 2_000_000_000, 200_000_000)  # for which followers ask for grants, by seed
+WANTED_NS = (10_000_000_000, 2_000_000_000, 200_000_000)  # how long followers ask for grants; the seed picks one
 
 
 def seeds(text: str) -> range:
-    """`A:B` or `A`, as numbers."""
+    """Parse `A:B` or `A` as a range of seeds."""
     first, _, last = text.partition(":")
     return range(int(first), int(last) if last else int(first) + 1)
 
 
 def assignments(changes: list[str]) -> dict[str, int]:
-    """`--set drop_ppm=1000`: what to change in a profile."""
+    """Parse `--set` options, such as `drop_ppm=1000`, into new values for a profile's fields."""
     fields = {field.name for field in dataclasses.fields(Profile)}
     wanted = {}
     for change in changes:
@@ -48,7 +48,7 @@ def assignments(changes: list[str]) -> dict[str, int]:
 
 
 def world(name: str, changes: dict[str, int]) -> Callable[[int], Profile]:
-    """The profile of each seed."""
+    """Return a function that gives the profile for a seed."""
 
     def of(seed: int) -> Profile:
         profile = PROFILES[name] if name in PROFILES else random_profile(seed)
@@ -60,12 +60,12 @@ def world(name: str, changes: dict[str, int]) -> Callable[[int], Profile]:
 
 
 def targets_of(chosen: argparse.Namespace) -> dict[str, int]:
-    """What a long run must cover."""
+    """Return the coverage targets of a long run."""
     return GRANT_TARGETS if world(chosen.profile, assignments(chosen.set))(1).grants_wanted_ns else TARGETS
 
 
 class Progress:
-    """A line on standard error: in place on a terminal, every few seconds elsewhere."""
+    """Prints progress on standard error. A terminal's line is updated in place; elsewhere, a new line is printed."""
 
     def __init__(self, every_s: float) -> None:
         self.live = sys.stderr.isatty()
@@ -195,7 +195,7 @@ def guards(chosen: argparse.Namespace) -> int:
 
 
 def add_world(parser: argparse.ArgumentParser, profile: str, operations: int) -> None:
-    """The options of every command that plays seeds."""
+    """Add the options of every command that runs seeds."""
     parser.add_argument("--profile", choices=[*sorted(PROFILES), RANDOM, RANDOM_GRANTS], default=profile)
     parser.add_argument("--operations", type=int, default=operations, help="client operations per seed")
     parser.add_argument("--guards-off", default="", metavar="H12,...", help=f"of {', '.join([*GUARDS, *PLANTED])}")
@@ -210,7 +210,7 @@ def add_world(parser: argparse.ArgumentParser, profile: str, operations: int) ->
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command; 1 when something was found, or a target was not reached."""
+    """Run the command. Returns 1 if a violation was found, or a target was not reached."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     parser = argparse.ArgumentParser(prog="python -m tenure.sim", description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)

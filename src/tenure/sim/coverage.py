@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["GRANT_TARGETS", "MARKS", "TARGETS", "Coverage"]
 
-# What the table shows first, and the counter behind it.
+# The headline rows of the table: each label, and the name of its counter.
 MARKS: dict[str, str] = {
     "client operations": "operations",
     "elections": "elections",
@@ -64,7 +64,7 @@ GRANT_TARGETS: dict[str, int] = TARGETS | {
 
 
 class Coverage:
-    """Adds up reports. One thread."""
+    """Adds up the counters of reports. Not thread-safe."""
 
     def __init__(self) -> None:
         self.counters: collections.Counter[str] = collections.Counter()
@@ -81,18 +81,18 @@ class Coverage:
 
     @property
     def reads(self) -> int:
-        """Reads that reached a member, by whatever way."""
+        """The number of reads that reached a member: lease reads, grant reads and ReadIndex reads."""
         names = ("lease_reads", "grant_reads", "read_index_leader", "read_index_follower")
         return sum(self.counters[name] for name in names)
 
     @property
     def lease_read_percent(self) -> float:
-        """The share of them that a lease answered."""
+        """The percentage of reads that were answered under a lease."""
         return 100 * self.counters["lease_reads"] / self.reads if self.reads else 0.0
 
     @property
     def grant_read_percent(self) -> float:
-        """The share of them that a follower answered under a grant."""
+        """The percentage of reads that a follower answered under a grant."""
         return 100 * self.counters["grant_reads"] / self.reads if self.reads else 0.0
 
     def reached(self, name: str) -> float:

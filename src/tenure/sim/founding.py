@@ -27,7 +27,7 @@ MAJORITY = 2
 FOLLOWER, CANDIDATE, LEADER = range(3)
 NOBODY = -1
 
-# The rules that can be left out, and what happens then.
+# The rules that a search can leave out, each with the behaviour that results.
 RULES: dict[str, str] = {
     "all": "a majority of the founders is enough, for any candidate",
     "echo": "a founding vote that was given to an earlier incarnation of the candidate counts",
@@ -43,7 +43,10 @@ class Log(NamedTuple):
 
 
 class Member(NamedTuple):
-    """`voted` (it gave a founding vote) and `lost` (it knows that it lost its disk) outlast a term."""
+    """The state of one founder.
+
+    `voted` means that it gave a founding vote, and `lost` that it knows that it lost its disk. Both outlast a term.
+    """
 
     term: int = 0
     vote: int = NOBODY
@@ -55,18 +58,18 @@ class Member(NamedTuple):
 
     @property
     def blank(self) -> bool:
-        """Nothing was ever stored here."""
+        """Whether the member has neither a log nor a founding vote on disk."""
         return self.log is None and not self.voted
 
 
 class Message(NamedTuple):
-    """Once sent, it may arrive at any time, and again."""
+    """A message in flight. It may arrive at any time, and repeatedly."""
 
     kind: str  # ask, vote, append, ack
     from_: int
     to: int
     term: int
-    life: int = 0  # of the candidate
+    life: int = 0  # the candidate's incarnation
     log: Log | None = None
 
 
@@ -84,14 +87,14 @@ class Found:
     """What a search found."""
 
     states: int
-    broken: str  # "two groups", "lost entry", "stuck", or nothing
+    broken: str  # "two groups", "lost entry", "stuck", or empty if every check holds
     way: tuple[str, ...]
 
 
 Step = tuple[str, State]
 
 FIRST = Log((0, 1, 0), 1)
-# Where a search may begin: before anything, or with a group that 1 has founded and leads.
+# The initial states of a search: before any founding, or with a group that member 1 has founded and leads.
 BEGINNINGS: dict[str, State] = {
     "nothing": State(),
     "a group": State(
@@ -111,12 +114,12 @@ def changed(state: State, at: int, member: Member, *sent: Message) -> State:
 
 
 def up_to_date(candidate: Log | None, voter: Log | None) -> bool:
-    """Raft's own rule; one entry a term is enough for it."""
+    """Whether the candidate's log is up to date, by Raft's rule. With one entry a term, the terms decide."""
     return voter is None or (candidate is not None and candidate.term >= voter.term)
 
 
 class Rules:
-    """What may happen next. `without` names what is left out."""
+    """Generates the steps of the model. `without` names the rules that are left out."""
 
     def __init__(self, terms: int, disks: int, without: frozenset[str]) -> None:
         self.terms = terms
@@ -139,7 +142,7 @@ class Rules:
             yield from self.receive(state, message)
 
     def stand(self, state: State, at: int) -> Iterator[Step]:
-        """Ask for votes."""
+        """Member `at` becomes a candidate and asks for votes."""
         me = state.members[at]
         if me.role == LEADER or me.lost or (me.log is None and at != 0 and "all" not in self.without):
             return
@@ -153,7 +156,7 @@ class Rules:
         )
 
     def elect(self, state: State, at: int) -> Iterator[Step]:
-        """Lead, with the votes that are there."""
+        """Candidate `at` becomes leader, if it has enough votes."""
         me = state.members[at]
         if me.role != CANDIDATE:
             return
@@ -171,7 +174,7 @@ class Rules:
         yield f"{at + 1} leads term {me.term}", changed(state, at, me._replace(role=LEADER, log=log), *sent)
 
     def commit(self, state: State, at: int) -> Iterator[Step]:
-        """Learn that a majority stored the entry of this term."""
+        """Leader `at` commits the entry of its term, if a majority has stored that entry."""
         me = state.members[at]
         if me.role != LEADER or me.log is None or me.log in state.committed:
             return
@@ -193,7 +196,10 @@ class Rules:
             yield f"{message.to + 1} gets {message.kind} of term {message.term} from {message.from_ + 1}", after
 
     def founding_ask(self, state: State, me: Member, message: Message) -> State:
-        """A member that has an entry refuses; the candidate hears of it, and knows that it lost its disk."""
+        """Handle a request for a founding vote.
+
+        A member with a log refuses. A blank candidate learns from that refusal that it has lost its disk.
+        """
         at, from_ = message.to, message.from_
         if me.log is not None:
             asking = state.members[from_]
@@ -223,14 +229,14 @@ class Rules:
         return changed(state, at, me._replace(vote=from_), Message("vote", at, from_, message.term))
 
     def append(self, state: State, me: Member, message: Message) -> State:
-        """Store what the leader has."""
+        """Handle an append: store the leader's log and acknowledge it."""
         at = message.to
         if not self.takes_part(me):
             return changed(state, at, me._replace(lost=True, role=FOLLOWER))
         if message.term < me.term or message.log is None:
             return state
         if me.log is not None and me.log.group != message.log.group:
-            return state  # of another group
+            return state  # the append is from another group
         vote = me.vote if message.term == me.term else NOBODY
         me = me._replace(term=message.term, vote=vote, role=FOLLOWER, log=message.log)
         return changed(state, at, me, Message("ack", at, message.from_, message.term, log=message.log))
@@ -284,7 +290,7 @@ def told(before: dict[State, tuple[State, str] | None], state: State) -> tuple[s
 
 
 def explore(*, start: str = "nothing", terms: int = 2, disks: int = 1, without: str = "") -> Found:
-    """Visit every state with at most so many terms and lost disks, up to the nearest that breaks something."""
+    """Search all states within `terms` terms and `disks` lost disks. Stops at the nearest violation."""
     rules = Rules(terms, disks, frozenset(filter(None, [without])))
     first = BEGINNINGS[start]
     before: dict[State, tuple[State, str] | None] = {first: None}
@@ -309,12 +315,12 @@ def explore(*, start: str = "nothing", terms: int = 2, disks: int = 1, without: 
     return Found(len(before), "", ())
 
 
-# Where each rule is needed, and how far terms must rise to show it.
+# For each rule, the initial state and the number of terms with which its absence causes a violation.
 SEARCHES: dict[str, tuple[str, int]] = {"all": ("nothing", 1), "echo": ("nothing", 1), "blank": ("a group", 3)}
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command; 1 when a result is not the expected one."""
+    """Run the command. Returns 1 if a result is not the expected one."""
     parser = argparse.ArgumentParser(prog="python -m tenure.sim.founding", description=__doc__)
     parser.add_argument("--terms", type=int, default=2, help="how far terms may rise, with every rule")
     parser.add_argument("--disks", type=int, default=1, help="how many disks may be lost")

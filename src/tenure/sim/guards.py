@@ -64,7 +64,7 @@ HAZARDS: dict[str, Elsewhere] = {
     ),
     "H25": Elsewhere(
         "coalesced or hibernating heartbeats say nothing about a group",
-        "nothing to switch off: promise, holder and word are fields of one group's state, every heartbeat is one"
+        "nothing to switch off: promise, recipient and word are fields of one group's state, every heartbeat is one"
         " group's, and no group sleeps. A change that shares heartbeats has to bring its own scenario.",
     ),
     "H28": Elsewhere(
@@ -172,13 +172,13 @@ BEYOND_GUARDS = {"H09": ("the leader's", FROZEN_LEADER), "H48": ("a holder's", F
 
 @dataclass(frozen=True, kw_only=True)
 class Row:
-    """One hazard's line. Where nothing was run, `runs_with` is 0 and `reason` says why."""
+    """One hazard's row of the guard table. If nothing was run, `runs_with` is 0 and `reason` says why."""
 
     id: str
     hazard: str
     world: str = ""
     runs_with: int = 0
-    found_with: str = ""  # with the guard; must stay empty
+    found_with: str = ""  # a violation found with the guard on; must stay empty
     lease_reads_with: int = 0
     breaks: str = ""  # what failed without the guard
     seed: int = 0  # the first seed that failed, counted from 1
@@ -318,7 +318,7 @@ def render_row(row: Row) -> str:
 
 
 def summary(rows: Sequence[Row]) -> str:
-    """The last line."""
+    """Format the table's last line, which counts the hazards and names unexpected results."""
     played = sum(bool(row.runs_with) for row in rows)
     wrong = [row.id for row in rows if not row.as_expected]
     result = f"not as expected: {', '.join(wrong)}" if wrong else "all as expected"

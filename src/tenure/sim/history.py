@@ -75,7 +75,7 @@ REQUIRED = ("client", "op", "key", "call_ns", "status")
 
 
 class HistoryError(TenureError, ValueError):
-    """A history that cannot be read or judged: `reason`, and the `path` and `line` where that is known."""
+    """A history cannot be read or checked. The error has a `reason`, and the `path` and `line` if they are known."""
 
     code = "history_invalid"
 
@@ -92,7 +92,7 @@ class HistoryError(TenureError, ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One operation as its client saw it; the fields are those of the file. Not validated until written or judged."""
+    """One operation as its client saw it, with the fields of a history file. Validated only when written or checked."""
 
     client: str | int
     op: OpName
@@ -298,7 +298,7 @@ def write_history(target: str | os.PathLike[str], operations: Iterable[Operation
 
 
 class HistoryWriter:
-    """Writes operations as they come, from any thread, each line whole. `flush` before a process is to be killed."""
+    """Writes a history one operation at a time, from any thread. Call `flush` before the process is killed."""
 
     def __init__(self, target: str | os.PathLike[str]) -> None:
         """Create or overwrite the file at the path `target`."""

@@ -30,7 +30,7 @@ class Failure:
     seed: int
     report: SimulationReport
     schedule: Schedule
-    decisions: int  # of the whole run
+    decisions: int  # in the run before shrinking
 
     def scenario(self, *, about: Iterable[str] = (), workload: str = "") -> str:
         """Return the text of a scenario for the data-driven runner, where it fails until the bug is fixed.
@@ -45,7 +45,7 @@ class Failure:
 
 
 def make_small(report: SimulationReport, operations: int, *, max_seconds: float = 20.0) -> Failure:
-    """Play a failed run again, recorded, and shrink it; ValueError when it does not fail again."""
+    """Run a failed seed again with recording on, and shrink the run. Raises ValueError if it does not fail again."""
     schedule = report.schedule
     simulation = Simulation(
         report.seed,

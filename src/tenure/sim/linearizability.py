@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 __all__ = ["MAX_BYTES", "MAX_STEPS", "Report", "Verdict", "Violation", "check"]
 
 MAX_STEPS = 20_000_000
-"""Per key: events passed and configurations entered, beyond one pass without choices."""
+"""The step limit per key. It counts events passed and configurations entered, beyond one pass without choices."""
 MAX_BYTES = 256 << 20
 """Per key: memory for configurations already seen."""
 
@@ -54,7 +54,7 @@ class Violation:
     """The key's value after the prefix, as JSON; null when the key does not exist."""
     stuck: Operation
     unplaced: Sequence[Operation]
-    """Operations called before `stuck` returned that the prefix does not hold, `stuck` first."""
+    """The operations that were called before `stuck` returned and are not in the prefix. `stuck` comes first."""
 
     def render(self) -> str:
         """Describe the last operations that could be ordered and those that could not, with a timeline."""
@@ -97,7 +97,7 @@ class Report:
     verdict: Verdict
     operations: int
     keys: int
-    """Keys searched: fewer than there are when a violation ended the search."""
+    """The number of keys searched. A violation ends the search, so some keys may not be counted."""
     steps: int
     undecided_keys: Sequence[str]
     violation: Violation | None
@@ -107,7 +107,7 @@ class Report:
 
 
 class Interner:
-    """Gives every distinct text a number and every value a word; integers are their own numbers."""
+    """Encodes values as the checker's 64-bit words: an integer as twice its value, a text as an odd number."""
 
     def __init__(self) -> None:
         self.words: dict[str | int | None, int] = {None: compiled.ABSENT}
@@ -143,7 +143,7 @@ class Interner:
 
 
 def integer_of(text: str) -> int | None:
-    """The signed 64-bit number of which this is the shortest decimal form."""
+    """Return the signed 64-bit integer whose shortest decimal form is `text`, or None."""
     if len(text) > 20 or not text.isascii() or not text.lstrip("-").isdigit():
         return None
     try:

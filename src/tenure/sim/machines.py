@@ -46,7 +46,7 @@ MAX_DEPTH = 50
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """A command through the log; `apply` answers it."""
+    """A write request. It goes through the log, and the machine's `apply` answers it."""
 
     data: bytes
 
@@ -64,7 +64,7 @@ Machine: TypeAlias = StateMachine  # its name in the first release, when engines
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """An answer that was a `Refused`: equal for equal messages and details."""
+    """A comparable form of a `Refused` answer. Two are equal if their messages and details are."""
 
     said: bytes
 
@@ -73,13 +73,13 @@ Answered: TypeAlias = "bytes | Refusal | None"
 
 
 def comparable(answer: Answer) -> Answered:
-    """An answer as it is kept and compared."""
+    """Convert an answer to the form that is stored and compared."""
     return Refusal(refusal_to_bytes(answer)) if isinstance(answer, Refused) else answer
 
 
 @dataclass(frozen=True, kw_only=True)
 class Workload:
-    """A machine, and what its clients ask.
+    """A user's state machine, and the requests that its clients send.
 
     Attributes:
         machine: creates an empty `StateMachine` for a member. Its optional `query(data: bytes) -> bytes | None` answers
@@ -109,7 +109,7 @@ class Workload:
 
 @dataclass(frozen=True)
 class MachineViolation:
-    """Something is wrong with the user's machine, or with what its clients were told."""
+    """A failed check of the user's state machine, or of the answers that its clients received."""
 
     at_ns: int
     what: str
@@ -149,7 +149,7 @@ def state_of(value: object, depth: int = 0, other: Callable[[object], object] | 
 
 
 def can_be_asked(method: Any) -> bool:
-    """Whether it is a method without required arguments. Other methods are for the machine's own use."""
+    """Whether `method` can be called without arguments. If not, it is the machine's own helper and no hook."""
     try:
         inspect.signature(method).bind()
     except (TypeError, ValueError):
@@ -158,7 +158,7 @@ def can_be_asked(method: Any) -> bool:
 
 
 class Broken(Exception):
-    """Stops the run; carries what is wrong."""
+    """Stops the run, and carries the details of a `MachineViolation`."""
 
     def __init__(self, what: str, member: int, index: int, detail: str) -> None:
         super().__init__(what)
@@ -179,7 +179,7 @@ class Bridge:
         self.digests: dict[int, tuple[bytes, int]] = {}  # the first digest and its member, by index
         self.stored: dict[bytes, bytes] = {}  # the digest of the state, by snapshot
         self.read: dict[int, bytes | None] = {}
-        self.places: dict[int, int] = {}  # the index at which it was applied or read, by operation
+        self.places: dict[int, int] = {}  # by operation, the log index at which it was applied or read
         sample = CheckedMachine(workload.machine())
         self.dumps = sample.dumps
         self.reads = hasattr(sample.machine, "query")
@@ -211,15 +211,15 @@ class Bridge:
         return self._safely(lambda: self._create(member), member)
 
     def apply(self, member: int, batch: list[tuple[int, int, int, bytes | None]]) -> bool:
-        """Entries (index, term, operation, data), some of them without a command."""
+        """Apply a batch of entries (index, term, operation, data). `data` is None for an entry without a command."""
         return self._safely(lambda: self._apply(member, batch), member)
 
     def query(self, member: int, operation: int, number: int) -> bool:
-        """A read that may be answered now, from this member."""
+        """Answer a read from this member's machine. The simulator has already fenced the read."""
         return self._safely(lambda: self._query(member, operation, number), member)
 
     def dump(self, member: int) -> bytes | None:
-        """A snapshot; None stops the run."""
+        """Return a snapshot of the member's machine. None stops the run."""
         taken: list[bytes] = []
         self._safely(lambda: taken.append(self._dump(member)), member)
         return taken[0] if taken else None
@@ -229,7 +229,7 @@ class Bridge:
         return self._safely(lambda: self._load(member, data), member)
 
     def choose(self, number: int) -> str | None:
-        """Whether the next request reads or writes; None stops the run."""
+        """Return "read" or "write" for the request with this number. None stops the run."""
         try:
             return "read" if isinstance(self.request(number), Read) else "write"
         except Exception as error:  # noqa: BLE001 - raised again by `Simulation.run`
@@ -237,14 +237,14 @@ class Bridge:
             return None
 
     def payload(self, operation: int, number: int) -> bytes | None:
-        """What a write sends; None stops the run."""
+        """Return the bytes of a write request. None stops the run."""
         try:
             return self.request(number).data
         except Exception as error:  # noqa: BLE001 - raised again by `Simulation.run`
             self.failure = error
             return None
 
-    # ---- what they do
+    # ---- their implementations
 
     def _safely(self, act: Callable[[], object], member: int) -> bool:
         if self.failure is not None:
@@ -305,7 +305,7 @@ class Bridge:
 
     def _dump(self, member: int) -> bytes:
         data = b"".join(len(piece).to_bytes(8, "little") + piece for piece in self.machines[member].snapshot())
-        # The index first: equal bytes may stand for the states of two indexes, and a member must know which it holds.
+        # Prefix the index: the states at two indexes may have equal bytes, and a restored member needs its index.
         framed = self.applied[member].to_bytes(8, "little") + data
         self.stored[hashlib.sha256(framed).digest()] = self.digest(member)
         return framed
@@ -345,7 +345,7 @@ class Bridge:
         return [MachineViolation(at_ns, what, 0, 0, describe(stuck))]
 
     def asked(self, rows: Iterable[Sequence[Any]]) -> list[Asked]:
-        """The history, as the checker of sequential models takes it."""
+        """Convert the history's rows for the checker of sequential models."""
         found = []
         for operation, row in enumerate(rows, 1):
             client, op, _, number, _, _, call_ns, ret_ns, status, _, member = row

@@ -39,7 +39,7 @@ __all__ = [
 INVARIANTS: tuple[str, ...] = _INVARIANTS[1:]
 
 UNLIMITED = 15
-"""A budget that is not spent, and so costs no states."""
+"""A budget that never runs out. It is not counted down, so it adds no states."""
 
 
 @dataclass(frozen=True)
@@ -60,17 +60,17 @@ class World:
     change_kinds: tuple[str, ...] = ()
     step_downs: bool = False  # for any reason, with or without a release
     late: bool = False  # extensions of a lease that are computed now and made later
-    reader: bool = False  # a call of the fence in its three steps
+    reader: bool = False  # model one read's three steps: begin, check the lease, load the applied index
     bound_unsaved: bool = False  # at first no bound of promises is durable
     unread_clocks: bool = False  # a clock may be unreadable for a moment
     slow_apply: bool = False  # followers apply at any later time; otherwise as soon as they learn of a commit
-    grants: int = 0  # that leaders give to other members
-    only_learners_hold: bool = False  # such a holder takes no part in an election, like one voter of five
+    grants: int = 0  # how many grants leaders may give
+    only_learners_hold: bool = False  # only learners get grants; no election needs them, like one voter of five
 
 
 @dataclass(frozen=True)
 class Gap:
-    """A guard that is missing, the world that shows it, and the invariant that fails there. None: nothing fails."""
+    """A missing guard: its hazard, the world that shows it, and the invariant that fails there (None if none does)."""
 
     hazard: str
     world: str
@@ -275,10 +275,11 @@ def explore(
     most_states: int | None = None,
     progress: Callable[[Search], None] | None = None,
 ) -> Result:
-    """Visit every state of `world` without the guards `gaps`, or all up to the nearest violation.
+    """Search all states of `world` without the guards named in `gaps`. Stops at the nearest violation.
 
-    `judged` selects the invariants (default: all of INVARIANTS); without `symmetry` members are told apart by name.
-    With `most_states` the search may end before that: then `exhausted` is false and nothing was shown.
+    `judged` selects the invariants (default: all of INVARIANTS). Without `symmetry`, states that differ only in the
+    members' names count as different. If the search stops at `most_states`, `exhausted` is false, and the result proves
+    nothing.
     """
     gaps = tuple(gaps)
     bounds: dict[str, object] = dataclasses.asdict(world)
@@ -309,7 +310,7 @@ def explore(
 
 
 class _Progress:
-    """A line that says how far a search is."""
+    """Prints the progress of a search on standard error."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -326,7 +327,7 @@ class _Progress:
 
 
 def _changed(world: World, changes: list[str]) -> World:
-    """`--set restarts=2`: a variant of a world."""
+    """Return `world` with the changes of `--set` options, such as `restarts=2`."""
     kinds = {field.name: field.type for field in dataclasses.fields(World) if field.name != "idea"}
     wanted: dict[str, object] = {}
     for change in changes:
@@ -352,7 +353,7 @@ def _row(name: str, result: Result, outcome: str) -> str:
 
 
 def _with_guards(name: str, world: World, most_states: int | None, trace: bool) -> bool:
-    """Whether every state of the world was visited and none breaks an invariant."""
+    """Search a world with all guards, and print the result. Returns whether all states were visited and are safe."""
     result = explore(world, most_states=most_states, progress=_Progress(name))
     outcome = "all states hold" if result.exhausted else result.violation or "NOT EXHAUSTED"
     print(_row(name, result, outcome), flush=True)
@@ -368,7 +369,10 @@ def _with_guards(name: str, world: World, most_states: int | None, trace: bool) 
 
 
 def _without(name: str, world: World, most_states: int | None, trace: bool) -> bool:
-    """Whether the gap breaks the invariant that it names, or nothing where it names none."""
+    """Search a world without the guard `name`, and print the result. Returns whether the result is the expected one.
+
+    The invariant in `Gap.breaks` must fail. If `Gap.breaks` is None, the search must finish without a violation.
+    """
     gap = GAPS[name]
     result = explore(world, [name], most_states=most_states, progress=_Progress(name))
     outcome = result.violation or ("nothing breaks" if result.exhausted else "NOT EXHAUSTED")
@@ -380,7 +384,7 @@ def _without(name: str, world: World, most_states: int | None, trace: bool) -> b
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command; 1 when a result is not the expected one."""
+    """Run the command. Returns 1 if a result is not the expected one."""
     worlds = WORLDS | LONG_WORLDS
     parser = argparse.ArgumentParser(prog="python -m tenure.sim.model", description=__doc__)
     parser.add_argument("--world", action="append", choices=worlds, help="search only these worlds, with every guard")

@@ -27,10 +27,10 @@ class MemberView(TypedDict):
     lease: int
     lease_term: int
     promise: int
-    promise_holder: int
+    promise_holder: int  # the member to which the promise was made
     promise_term: int
     grant: int
-    given: list[int]  # for each member: left of the time for which a grant to it binds this one
+    given: list[int]  # by member, the time left of the grant that this member gave it
 
 
 class StateView(TypedDict):
@@ -66,8 +66,8 @@ def _member(i: int, m: MemberView) -> str:
         f"{_NAMES[i]} {m['role']:9} of term {m['term']}, log [{log}], committed {m['commit']}, applied {m['applied']}"
     )
     if m["promise"]:
-        holder = "from before a restart" if m["promise_holder"] < 0 else f"to {_NAMES[m['promise_holder']]}"
-        text += f", promise {holder} (term {m['promise_term']}): {m['promise']} left"
+        recipient = "from before a restart" if m["promise_holder"] < 0 else f"to {_NAMES[m['promise_holder']]}"
+        text += f", promise {recipient} (term {m['promise_term']}): {m['promise']} left"
     if m["lease"]:
         left = "without end" if m["lease"] == 255 else f"{m['lease']} left"
         text += f", LEASE of term {m['lease_term']}: {left}"

@@ -44,22 +44,26 @@ FAULTS = (
     "copy",
     "put_back",
     "replace",
+    "slow_link",
 )
 
 
 @dataclass(frozen=True, kw_only=True)
 class Profile:
-    """`<fault>_every_ns` is the mean interval between two faults of a kind anywhere in the cluster; 0 = never."""
+    """The parameters of a simulation: the cluster, its clocks, network and disks, the clients, and the faults.
+
+    `<fault>_every_ns` is the mean interval between two faults of a kind anywhere in the cluster; 0 = never.
+    """
 
     members: int = 3
     founding: bool = False  # use the hosts' rules for founding and rejoining instead of etcd/raft's
     first_start_max_ns: int = 0  # members start one by one within this time
-    spares: int = 0  # processes outside of the configuration, to be added
+    spares: int = 0  # processes outside the initial configuration, which a change may add
     joint_percent: int = 50  # changes of the membership by way of a joint configuration
     least_voters: int = 1
     clients: int = 8
     readers: int = 3  # clients that only read, by lease, and stay with a member while it answers
-    keys: int = 3  # at a time; after `epoch_operations` operations all clients move to fresh ones
+    keys: int = 3  # in use at a time; after `epoch_operations` operations, all clients move to fresh keys
     epoch_operations: int = 600
     epoch_unknown: int = 20  # or after this many writes per key with unknown outcome; 0 = no limit
 
@@ -69,12 +73,12 @@ class Profile:
     heartbeat_ticks: int = 10
     pre_vote: bool = True
     check_quorum: bool = True
-    turns: bool = False  # after a leader's silence, voters stand in turns, as those of real hosts do
-    promise_ns: int = 990 * MS  # D; 0 = no leases
-    grants_wanted_ns: int = 0  # for which a follower asks for grants after a quorum read; 0 = no grants
-    rate_numerator: int = 1  # r
+    turns: bool = False  # after a leader's silence, voters campaign one after another, as on real hosts
+    promise_ns: int = 990 * MS  # the length D of a promise; 0 = no leases
+    grants_wanted_ns: int = 0  # how long a follower asks for grants after a quorum read; 0 = no grants
+    rate_numerator: int = 1  # the lease's bound r on clock rate error is this fraction
     rate_denominator: int = 8
-    granularity_ns: int = 1 * US  # g
+    granularity_ns: int = 1 * US  # the clock granularity g
     max_inflight_messages: int = 64
 
     # network between members
@@ -92,10 +96,10 @@ class Profile:
     sync_max_ns: int = 400 * US
     slow_sync_min_ns: int = 20 * MS
     slow_sync_max_ns: int = 300 * MS
-    stall_limit_ns: int = 1 * S  # a write that takes longer costs a leader its leadership
+    stall_limit_ns: int = 1 * S  # a leader steps down if a write to its disk takes longer
     snapshot_every: int = 0  # entries applied; 0 = never
     snapshot_trailing: int = 40  # entries kept behind a snapshot
-    snapshot_transfer_min_ns: int = 1 * MS  # of its file to a member that lags
+    snapshot_transfer_min_ns: int = 1 * MS  # time to transfer a snapshot's file to a lagging member
     snapshot_transfer_max_ns: int = 300 * MS
     snapshot_patience_ns: int = 1500 * MS  # a sender restarts the transfer after this long without progress
     apply_min_ns: int = 0
@@ -143,9 +147,10 @@ class Profile:
     clock_jump_every_ns: int = 0  # forward
     change_every_ns: int = 0  # of the membership
     wipe_every_ns: int = 0  # a voter loses its disk, while one can be spared; drawn only with `founding`
-    copy_every_ns: int = 0  # never drawn: a scenario says when a directory is copied,
-    put_back_every_ns: int = 0  # and when its member is started again on the copy
+    copy_every_ns: int = 0  # never drawn: only a scenario copies a member's directory
+    put_back_every_ns: int = 0  # never drawn: only a scenario restarts a member from that copy
     replace_every_ns: int = 0  # an operator replaces a voter that lost its disk with a spare
+    slow_link_every_ns: int = 0  # messages wait behind a large frame; links are chosen as for a partition
     fault_min_ns: int = 50 * MS
     fault_max_ns: int = 3 * S
     pause_min_ns: int = 20 * MS  # of a pause, and of a clock that cannot be read
@@ -158,17 +163,18 @@ class Profile:
     pause_isolates_percent: int = 0  # pauses that start with messages waiting and end with the network cut
     freeze_isolates: bool = False  # a member whose clock stops is cut off from the others for as long
     transfer_cut_percent: int = 0  # transfers whose target becomes unreachable meanwhile
-    clock_jump_max_ns: int = 0  # what the rates must leave of their bound: D (1 - (1-r)(1+x) / ((1+r)(1-x))), x = rate
+    # A jump must fit in the margin that the actual rates leave: D (1 - (1-r)(1+x) / ((1+r)(1-x))), x = rate.
+    clock_jump_max_ns: int = 0
     clock_jump_leader_max_ns: int = 5 * S  # a leader's clock may jump by any amount
     late_extension_max_ns: int = 1 * S
     calm_after_ns: int = 20 * S  # faults pause after this long without a successful operation; 0 = never
     liveness_ns: int = 30 * S  # during such a pause, an operation must succeed this soon after the last fault
-    write_liveness_ns: int = 0  # the same bound for writes; 0 = none
-    grant_wait_percent: int = 0  # of the time, commits may wait for holders of grants; 0 = no bound
+    write_liveness_ns: int = 0  # the longest time without a successful write, with or without faults; 0 = no bound
+    grant_wait_percent: int = 0  # the share of time in which commits may wait for holders of grants; 0 = no bound
     store: bool = False  # run the real store and its evaluation instead of registers
     observers: bool = False  # add watchers and lock holders
     began_ns: int = 0  # the wall clocks' Unix time at the start
-    wall_step_every_ns: int = 0  # with a store: how often each wall clock is set to another instant; 0: never
+    wall_step_every_ns: int = 0  # with a store: mean interval between steps of each wall clock; 0 = never
     wall_step_max_ns: int = 0
 
     def compiled(self) -> dict[str, object]:
@@ -335,7 +341,7 @@ _SWARM = Profile(
 def with_grants(profile: Profile, wanted_ns: int = 10 * S) -> Profile:
     """Return the same world with readers on all members, which ask for grants.
 
-    A grant is shorter than a promise, and its giver's clock counts, too. So every clock may jump only a little.
+    A grant is shorter than a promise, and also depends on the leader's clock. So every clock may jump only a little.
     """
     members = 3 if profile.members == 1 else profile.members
     return dataclasses.replace(
@@ -372,6 +378,7 @@ PROFILES: dict[str, Profile] = {
     "swarm-no-lease": dataclasses.replace(_SWARM, promise_ns=0),
     "grants": with_grants(_SWARM),
     "grants5": with_grants(dataclasses.replace(_SWARM, members=5), 500 * MS),
+    "slow-links": dataclasses.replace(with_grants(_SWARM), turns=True, slow_link_every_ns=3 * S),
     "two": dataclasses.replace(_SWARM, members=2),
     "single": dataclasses.replace(_CRASHES, members=1, crash_every_ns=6 * S),
     "seven": dataclasses.replace(_SWARM, members=7, spares=0),
@@ -379,7 +386,7 @@ PROFILES: dict[str, Profile] = {
 
 
 class _Luck:
-    """splitmix64, so that a seed means the same world everywhere."""
+    """A splitmix64 generator, so that a seed gives the same profile on every platform."""
 
     def __init__(self, seed: int) -> None:
         self.state = (seed * 0xD1B54A32D192ED03 + 0x2545F4914F6CDD1D) & (1 << 64) - 1
@@ -402,7 +409,7 @@ class _Luck:
         return choices[self.next() % len(choices)]
 
     def sometimes(self, percent: int, low: int, high: int) -> int:
-        """With probability `percent`, a number between the bounds, of any magnitude equally often; otherwise 0."""
+        """Return 0 or, with probability `percent`, a number between the bounds, more often a small one."""
         if not self.hit(percent):
             return 0
         number = low

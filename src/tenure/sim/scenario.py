@@ -1,4 +1,4 @@
-"""`Scenario`: a world in which the lack of one guard shows, and the parts that such worlds are made of."""
+"""`Scenario`, a simulated world that fails when one guard is missing, and helpers that build scenarios."""
 
 from __future__ import annotations
 
@@ -26,12 +26,13 @@ UNSAFE_LEASE = (TWO, COMMIT, BEHIND)
 
 @dataclass(frozen=True, kw_only=True)
 class Scenario:
-    """A hazard, and a world in which the lack of its guard shows within `seeds` runs.
+    """A hazard, and a simulated world that fails within `seeds` runs when the hazard's guard is missing.
 
-    `breaks` names the invariants of which one must fail without the guard; where `history` is true, the clients'
-    history alone must then be unexplainable too, and without any `breaks` that is the only symptom. A guard that
-    is a setting rather than a piece of code is left out by `without`, the world that lacks the setting. `faults`,
-    where given, are played instead of drawn ones.
+    Without the guard, one of the invariants in `breaks` must fail. If `history` is true, the clients' history must also
+    be non-linearizable. If `breaks` is empty, that history is the only symptom.
+
+    Some guards are settings rather than code. For those, `without` is the profile that lacks the setting. If `faults`
+    is given, those faults replace the random ones.
     """
 
     hazard: str
@@ -39,7 +40,7 @@ class Scenario:
     profile: Profile
     breaks: tuple[str, ...] = UNSAFE_LEASE
     history: bool = True
-    partners: tuple[str, ...] = ()  # guards switched off together with it
+    partners: tuple[str, ...] = ()  # other guards that are switched off together with this one
     without: Profile | None = None
     faults: tuple[Fault, ...] | None = None
     operations: int | None = 30_000
@@ -64,7 +65,7 @@ class Scenario:
 
 
 def first_leads(members: int) -> tuple[Fault, ...]:
-    """The leader after two seconds hands over to member 1."""
+    """Return faults that transfer leadership to member 1 after two seconds, whichever member leads then."""
     return tuple(Fault(kind="transfer", at_ns=3 * S, member=member, other=1) for member in range(2, members + 1))
 
 

@@ -1,9 +1,9 @@
 """One simulation scenario per hazard, designed to fail when that hazard's guard is missing.
 
-A scenario is named after its hazard and made for the guard against it. Protections that would hide the guard's absence
-are off in its world. They are not guards of the lease, but features of Raft that happen to help: check-quorum makes
-followers refuse votes while they hear a leader (stickiness), pre-vote keeps a cut-off member from campaigning. Lease
-safety rests on neither. `partners` would name guards that have to go together with it; none of these needs one.
+A scenario is named after its hazard. Its profile switches off the Raft features that would hide the missing guard:
+check-quorum makes followers refuse votes while they hear a leader (stickiness), and pre-vote keeps a cut-off member
+from campaigning. These features happen to help, but lease safety rests on neither. No scenario here needs `partners`,
+the other guards to switch off together with its own.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ _STEADY = dataclasses.replace(
 )
 
 
-# The same, founded as hosts do it: member 1 leads.
+# Like `_STEADY`, but founded by the hosts' rules, so member 1 leads.
 _FOUNDED = dataclasses.replace(_STEADY, founding=True, probe_percent=30, read_percent=50)
 
 _DYING_LEADERS = dataclasses.replace(
@@ -407,7 +407,7 @@ SCENARIOS: dict[str, Scenario] = {
     ),
 }
 
-# Wall clocks that are seldom right; a machine that was rebooted would have to rely on them.
+# Wall clocks that are seldom right. Only a rebooted machine has to rely on them.
 STEPPING_CLOCKS = dataclasses.replace(
     PROFILES["handover"],
     store=True,
@@ -487,7 +487,7 @@ SCENARIOS |= {
             retry_percent=100,
             max_attempts=20,
             think_max_ns=100 * MS,
-            writer_think_max_ns=600 * MS,  # a client's next write would refuse its late copies
+            writer_think_max_ns=600 * MS,  # long, because a client's next write makes the store refuse late copies
         ),
         breaks=(),
         operations=6_000,
@@ -507,7 +507,7 @@ FROZEN_LEADER = dataclasses.replace(
     fault_max_ns=5 * S,
 )
 
-# The same for a follower's clock that jumps further than the bound on rates leaves room for.
+# Also beyond any guard: a follower's clock jumps further than the bound on clock rates allows.
 JUMPING_FOLLOWER = dataclasses.replace(
     _OPEN,
     clock_rate_max_ppm=10_000,

@@ -1,11 +1,12 @@
 """`Schedule`: the random decisions of a run as data (faults, client calls, and the fates of messages).
 
-A `Schedule` is a run that can be played again, whole or in part: `Simulation(..., record=True).run(...).schedule`, then
-`Simulation.replay`. What is not in it (how long a sync or a message takes) follows from the seed, decision by decision,
-so that leaving one thing out does not change the others. Faults can also be written by hand: `Simulation(...,
-faults=[...])` plays exactly those while the clients are drawn as usual.
+A `Schedule` is a run that can be replayed, whole or in part. To record one, take
+`Simulation(..., record=True).run(...).schedule`, and pass it to `Simulation.replay`. Other random values, such as the
+duration of a sync or a message, follow from the seed. They come from separate streams, so omitting one decision does
+not change the others. Faults can also be scripted: `Simulation(..., faults=[...])` injects exactly those, while the
+clients' calls are drawn as usual.
 
-Members count from 1, times are true time in nanoseconds from the beginning of the world, at `START_NS`.
+Members count from 1. Times are true time in nanoseconds, and the world begins at `START_NS`.
 """
 
 from __future__ import annotations
@@ -46,10 +47,15 @@ def milliseconds(ns: int) -> str:
 class Fault:
     """A fully specified fault or operator action. `kind` is one of `FAULTS`.
 
-    What the fields mean depends on the kind: `other` is the other end of a cut link (0 = all members) or the target of
-    a transfer; `value` the length of a pause, the distance of a clock's jump, a coordinator's sleep, or what of a
-    crashed member's unsynced writes survives; `rate_ppm` and `reading_ns` describe the clock from now on, or after a
-    reboot (`reading_ns` 0: the machine stays up). A change of the membership is made by `Fault.membership`.
+    The meaning of the other fields depends on the kind:
+
+    - `other` is the other end of a cut or slow link (0 = all members), or the target of a transfer.
+    - `value` is the length of a pause, the distance of a clock's jump, or a coordinator's sleep. For a crash, it
+      decides how many unsynced writes survive.
+    - `rate_ppm` and `reading_ns` describe the clock from now on, or after a reboot. If `reading_ns` is 0, the machine
+      is not rebooted.
+
+    Use `Fault.membership` to build a change of the membership.
     """
 
     kind: str
@@ -118,7 +124,7 @@ class Fault:
 
     def __str__(self) -> str:
         text = f"{milliseconds(self.at_ns - START_NS)}: {self.kind} of member {self.member}"
-        if self.kind in ("partition", "transfer"):
+        if self.kind in ("partition", "slow_link", "transfer"):
             text += f", other {self.other or 'all'}, {self.direction}"
         if self.kind == "change":
             text += f": {', '.join(self.changes) or 'leave the joint configuration'} ({self.transition})"
@@ -219,7 +225,7 @@ class Schedule:
     faults: tuple[Fault, ...] = ()
     calls: tuple[Call, ...] = ()
     fates: tuple[Fate, ...] = ()
-    workload: Workload | None = None  # not part of what is dumped
+    workload: Workload | None = None  # `dump` omits the workload
 
     def compiled(self) -> tuple[list[Record], list[Record], list[Record]]:
         """Convert to the compiled simulator's form."""
@@ -227,7 +233,7 @@ class Schedule:
 
     @property
     def size(self) -> int:
-        """How many decisions it holds."""
+        """The number of decisions: faults, calls and fates of messages."""
         return len(self.faults) + len(self.calls) + len(self.fates)
 
     def dump(self) -> str:

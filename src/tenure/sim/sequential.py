@@ -1,13 +1,13 @@
 """A linearizability checker for any user-supplied sequential model.
 
-`tenure.sim.linearizability` checks registers, in compiled code. Here the model is the user's: a start, and a step from
-a state and a request to the next state and the answer. The search is that of Wing and Gong with Lowe's memory of states
-that were seen: extend an order by any operation that was called before the first open one returned, if the model
-agrees. Where the order of the log is known, its next operation is tried first, so that a linearizable history is
-verified quickly. The result does not depend on that order.
+`tenure.sim.linearizability` checks registers, in compiled code. Here the user supplies the model: an initial state, and
+a step function from a state and a request to the next state and the answer. The search is Wing and Gong's, with Lowe's
+memoisation of visited states. It extends an order by any operation that was called before the first unordered one
+returned, if the model gives the recorded answer. If the order of the log is known, the search tries that order first,
+which verifies a linearizable history quickly. The result does not depend on that order.
 
-A client that sends several requests before it reads the answers (a pipeline) still expects them to take effect in its
-order, although their times say nothing of it. That is what `turn` is for.
+A client that pipelines requests expects them to take effect in the order sent, although their intervals overlap.
+`Asked.turn` records that order.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class SequentialModel(Protocol):
     """
 
     def initial(self) -> Hashable:
-        """The state (of a part) in the beginning."""
+        """Return the initial state. With `partition`, return the initial state of one part."""
         ...
 
     def step(self, state: Any, data: bytes) -> tuple[Hashable, bytes | None]:
@@ -40,9 +40,9 @@ class SequentialModel(Protocol):
 class Asked:
     """One operation. If `ret_ns` is None, its outcome is unknown and `answer` is ignored.
 
-    `place` is its position in the order to try first. `turn`, where it is given, is the number of the request among
-    those of its client: nothing takes effect before an answered request of the same client that has a lower one. So a
-    read never shows the effect of a later request of its own connection.
+    `place` is the operation's position in the order to try first. The optional `turn` numbers the requests of one
+    client. No request takes effect before an answered request of the same client with a lower `turn`. So a read never
+    shows the effect of a later request on its own connection.
     """
 
     client: int
@@ -56,7 +56,7 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class Stuck:
-    """No order explains `operation`. The best order explains some others, and then the model gives another answer."""
+    """No order explains `operation`. After the `explained` operations of the best order, the model says `expected`."""
 
     operation: Asked
     expected: bytes | None
@@ -133,7 +133,7 @@ class Search:
             self.before[self.after[here]] = here
 
     def candidates(self) -> list[int]:
-        """What may come next: everything that was called before the first return, in the order of each client."""
+        """Return the operations that may come next: those called before the first return, in each client's order."""
         found = []
         here = self.after[self.head]
         while here < len(self.operations):
@@ -151,7 +151,7 @@ class Search:
         return here - len(self.operations)
 
     def run(self, max_steps: int) -> Stuck | None:
-        """None when there is an order."""
+        """Search for an order. Returns None if one exists, else where the search got stuck."""
         operations, model = self.operations, self.model
         open_ = sum(one.ret_ns is not None for one in operations)
         state: Any = model.initial()

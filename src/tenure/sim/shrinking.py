@@ -4,11 +4,13 @@
     small = shrink(report.schedule)
     print(small.describe())
 
-Delta debugging (Zeller and Hildebrandt, 2002) over the recorded schedule: leave parts of it out, play the rest, keep
-what still fails. A smaller schedule counts only if it fails in the same way: the same invariant, or another one that
-says that a lease was unsafe; a history that cannot be explained; a bound on liveness. Where guards are off, nothing may
-be found with them. Without that control, a liveness failure keeps all its calls, because a run without calls trivially
-makes no progress. Every step is a replay, so the result is a run that fails.
+The method is delta debugging (Zeller and Hildebrandt, 2002) over the recorded schedule: omit a part, replay the rest,
+and keep the smaller schedule if it still fails. The failure must be of the same kind: the same invariant, a
+non-linearizable history, or a bound on liveness. All invariants of lease safety count as one kind.
+
+If guards are off, the smaller schedule must also pass with the guards on. Without that control run, a liveness failure
+keeps all its calls, because a run without calls trivially makes no progress. Every step is a replay, so the result is a
+run that fails.
 """
 
 from __future__ import annotations
@@ -85,19 +87,19 @@ def minimize(parts: Sequence[T], fails: Callable[[list[T]], bool]) -> list[T]:
 
 
 class Exhausted(Exception):
-    """Out of runs or out of time: what was found so far is the result."""
+    """The search is out of runs or out of time. The smallest schedule so far is the result."""
 
 
 @dataclass
 class Shrinking:
-    """A search under way: `smallest` fails as `wanted` says. `runs` counts replays."""
+    """The state of a search. `smallest` is the best schedule so far, `wanted` its signature; `runs` counts replays."""
 
     smallest: Schedule
     wanted: str
     max_runs: int
     deadline: float
     runs: int = 0
-    guarded: bool = False  # with its guards nothing is found, which must remain so
+    guarded: bool = False  # the schedule passes with its guards on, and smaller ones must too
     on_progress: Callable[[Shrinking], None] | None = field(default=None, repr=False)
 
     @property
@@ -106,7 +108,7 @@ class Shrinking:
         return self.runs >= self.max_runs or time.monotonic() > self.deadline
 
     def attempt(self, schedule: Schedule) -> bool:
-        """Play it; remember it, cut to its end, if it fails in the wanted way."""
+        """Replay `schedule`. If it fails in the wanted way, keep it as `smallest`, truncated at the failure."""
         if self.exhausted:
             raise Exhausted
         self.runs += 1
@@ -117,7 +119,7 @@ class Shrinking:
         if found != self.wanted:
             if self.wanted != UNDECIDED or found != UNEXPLAINED:
                 return False
-            self.wanted = found  # smaller, so that the checker came to an end
+            self.wanted = found  # the smaller history let the checker finish
         if self.guarded and signature(Simulation.replay(dataclasses.replace(schedule, guards_off=())).run()):
             return False
         self.smallest = cut(schedule, report)
@@ -126,7 +128,7 @@ class Shrinking:
         return True
 
     def leave_out(self) -> None:
-        """Fewer faults, fates and calls."""
+        """Remove the calls, faults and fates that the failure does not need."""
         for name in ("calls", "faults", "fates"):
             if name == "calls" and self.wanted in _LIVENESS and not self.guarded:
                 continue
@@ -180,7 +182,7 @@ class Shrinking:
                     self.attempt(dataclasses.replace(self.smallest, faults=changed))
 
     def shorten(self) -> None:
-        """Less time between decisions, and shorter faults."""
+        """Shorten the time between decisions, and the duration of faults."""
         for at, after in gaps(self.smallest):
             for share in (1, 2):
                 spared = (after - at) // share

@@ -80,8 +80,8 @@ GUARDS: dict[str, int] = {
     "S19": 59,
 }
 
-# A planted host bug that only the liveness bound can find. It shows that the bound works.
-PLANTED: dict[str, int] = {"lost-wakeup": 40}
+# Planted bugs of the host, which show that the checks work. Only the liveness bound can find the first.
+PLANTED: dict[str, int] = {"lost-wakeup": 40, "lease-by-progress": 57}
 _SWITCHES = {**GUARDS, **PLANTED}
 
 FOR_EVER_NS = 1 << 62
@@ -107,7 +107,7 @@ class InvariantViolation:
 
 @dataclass(frozen=True)
 class StaleHistory:
-    """The clients saw what no single copy could have shown them."""
+    """The clients' history of one key is not linearizable."""
 
     key: int
     operation: Operation | None
@@ -141,7 +141,7 @@ def _operation(row: Row) -> Operation:
 
 @dataclass(frozen=True)
 class SimulationReport:
-    """What a run found. `history` is made on demand, it may be long."""
+    """The result of a run. `history` may be long, so it is built on demand."""
 
     seed: int
     violations: tuple[Finding, ...]
@@ -160,7 +160,7 @@ class SimulationReport:
 
     @property
     def history(self) -> list[Operation]:
-        """The clients' operations up to now, as the checker and the JSON lines know them."""
+        """The clients' operations so far, in the form that `check` and `write_history` take."""
         return [_operation(row) for row in self._simulator.history()]
 
     @property
@@ -181,17 +181,17 @@ class SimulationReport:
         return self._simulator.passing_keys()
 
     def explain(self) -> str:
-        """What was found, and the last events where the run was traced."""
+        """Describe the violations and, if the run was traced, its last events."""
         lines = [f"seed {self.seed}: {len(self.violations)} violations, undecided keys {list(self.undecided_keys)}"]
         return "\n".join([*lines, *map(str, self.violations), *self.trace[-200:]])
 
 
 class Simulation:
-    """One world. The same seed, profile and guards give the same run.
+    """One simulated cluster. The same seed, profile and guards give the same run.
 
-    `guards_off` names guards of the lease's contract to leave out ("H12"): only the proof build of the core can do
-    that. `invariants=False` checks only the clients' history; the run itself is the same, except that
-    it does not end at the first violation of an invariant. `trace=True` keeps the last thousands of events, readable.
+    `guards_off` names guards to switch off, such as "H12". Only the simulator's build of the core allows that. With
+    `invariants=False`, only the clients' history is checked. The run is the same, except that it does not end at the
+    first violation of an invariant. `trace=True` keeps the last few thousand events as text.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""A schedule as text that a person can read, edit and keep: a scenario of the data-driven runner.
+"""Writes and parses a schedule as editable text: a scenario of the data-driven runner.
 
     # what it is about
     world seed=1 members=3 keys=1 until=228.784000
@@ -16,12 +16,13 @@
     ----
     found: a lease read is served where not everything applied elsewhere is applied
 
-Times are milliseconds of true time since the beginning. `world` says what differs from `tenure.sim.Profile()`; its
-lines are the decisions, in any order. A line of a fault is its kind, its member, and `other=`, `to=` (of a transfer),
-`direction=out|in`, `from=`, `until=`, `lasts=` (pause, sleep of a late extension), `by=` (jump), `rate=` in ppm,
-`reading=` (reboot). A crash loses what no sync covered, unless `luck=` says what part of it survives. A change is
-`change 1 (add 4, remove 2) transition=explicit`. A call may end with its number in the run that it comes from, which
-seeds its random draws. `drop`, `duplicate` and `hold ... lasts=` affect the next message of that type on that link.
+Times are milliseconds of true time since the beginning. The options of `world` are the fields that differ from
+`tenure.sim.Profile()`. The lines below `world` are the decisions, in any order. A fault's line has its kind, its
+member, and `other=`, `to=` (of a transfer), `direction=out|in`, `from=`, `until=`, `lasts=` (pause, sleep of a late
+extension), `by=` (jump), `rate=` in ppm, `reading=` (reboot). A crash loses all unsynced writes, unless `luck=` lets
+some survive. A change is `change 1 (add 4, remove 2) transition=explicit`. A call may end with its number in the
+recorded run, which seeds its random draws. `drop`, `duplicate` and `hold ... lasts=` affect the next message of that
+type on that link.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ __all__ = ["BadScenario", "outcome", "read_world", "render"]
 NOTHING = "nothing found"
 LASTING = {"pause": "lasts", "late_extension": "lasts", "clock_jump": "by"}
 FATES = {"drop": DROPPED, "duplicate": DUPLICATED, "hold": HELD}
-FIRST_OWN_NUMBER = 1 << 40  # of calls that come from no run
+FIRST_OWN_NUMBER = 1 << 40  # the first id for calls that have no number from a recorded run
 
 FAULT = re.compile(r"(?P<kind>[a-z-]+) (?P<member>\d+)(?: \((?P<changes>[^)]*)\))?(?P<rest>.*)")
 CALL = re.compile(
@@ -145,7 +146,7 @@ def line(one: Fault | Call | Fate) -> str:
 
 
 def outcome(report: SimulationReport) -> str:
-    """What a `run` prints, of what was found first and without times and numbers, so that it can be kept."""
+    """Describe a run's first violation for a scenario file. Times and numbers are omitted, so the text is stable."""
     if report.ok:
         return NOTHING
     if not report.violations:
@@ -154,7 +155,10 @@ def outcome(report: SimulationReport) -> str:
 
 
 def render(schedule: Schedule, *, about: Iterable[str] = (), expected: str = "", workload: str = "") -> str:
-    """The scenario. `expected` is what a run without its guards finds, `workload` ("module:name") what it plays."""
+    """Format a schedule as a scenario.
+
+    `expected` is the outcome of a run with the guards off. `workload` names the user's workload, as "module:name".
+    """
     usual, profile = Profile(), schedule.profile
     options = [f"seed={schedule.seed}"]
     options += [
@@ -193,7 +197,7 @@ def instant(text: str) -> int:
 
 
 def options_of(rest: str, known: Iterable[str]) -> dict[str, str]:
-    """`key=value` words."""
+    """Parse `key=value` words. Raises BadScenario for a key that is not in `known`."""
     found = {}
     for word in rest.split():
         key, equals, value = word.partition("=")
@@ -275,7 +279,7 @@ def read_fate(at_ns: int, text: str) -> Fate | None:
 
 
 def read_world(options: Mapping[str, str], lines: Iterable[str]) -> Schedule:
-    """The schedule that a `world` and its lines describe. BadScenario tells what cannot be understood."""
+    """Parse a `world` command's options and lines into a schedule. Raises BadScenario for invalid input."""
     given = dict(options)
     try:
         seed, end_ns = int(given.pop("seed", "1")), instant(given.pop("until"))

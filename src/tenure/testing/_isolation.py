@@ -44,8 +44,8 @@ def begin_test() -> None:
     """Give the next test a fresh store."""
     global is_in_test
     is_in_test = True
-    if closures := sys.modules.get("tenure._api.caching.closures"):  # tests without a store do not import it
-        closures.forget_closures()
+    if ownership := sys.modules.get("tenure._api.caching.ownership"):  # tests without a store do not import it
+        ownership.forget_owners()
     for one in made:
         one.reset()
 

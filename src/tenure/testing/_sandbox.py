@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from tenure._api import commands, reads
-from tenure._api.caching.closures import forget_closures
+from tenure._api.caching.ownership import forget_owners
 from tenure._api.codec import encode, locks
 from tenure._api.databases import DATABASES
 from tenure._api.locks.renewals import renewals
@@ -27,7 +27,7 @@ from tenure.testing._store import SandboxStore
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tenure._api.locks.claims import Claim
+    from tenure._api.locks.acquisitions import Acquisition
     from tenure._api.settings.live import LiveSettings, State
     from tenure._memory.backend import GroupBackend
     from tenure.config import Duration
@@ -73,11 +73,11 @@ class Sandbox:
         backend = self._backend
         self._scheduler.end_test()
         backend.outages = clock.shift_ms = 0
-        forget_closures()
+        forget_owners()
         self._remember_settings()
-        for claim in self._held_claims():
-            claim.lose(None)
-            renewals().forget(claim)
+        for acquisition in self._held_acquisitions():
+            acquisition.lose(None)
+            renewals().forget(acquisition)
         if held := backend.query([b"TENURE.LOCKS"], None):  # they expire; the date does not move
             backend.group().advance(max(left_ms for _, _, left_ms in held) + 1)
         for database in range(1, DATABASES):
@@ -147,15 +147,21 @@ class Sandbox:
         """
         await asyncio.to_thread(self.advance, by)
 
-    def _held_claims(self) -> list[Claim]:
-        return [claim for claim in dict(renewals().claims) if claim.terms.backend is self._backend and claim.until]
+    def _held_acquisitions(self) -> list[Acquisition]:
+        return [
+            acquisition
+            for acquisition in dict(renewals().acquisitions)
+            if acquisition.terms.backend is self._backend and acquisition.until
+        ]
 
     def _move(self, by_ms: int) -> None:
         backend = self._backend
-        for claim in () if backend.outages else self._held_claims():
-            renewal = locks.encode(locks.KEEP, claim.terms.name, claim.holder, claim.terms.ttl_ms + by_ms)
+        for acquisition in () if backend.outages else self._held_acquisitions():
+            renewal = locks.encode(
+                locks.KEEP, acquisition.terms.name, acquisition.holder, acquisition.terms.ttl_ms + by_ms
+            )
             if not locks.decode(backend.send(renewal, None)):
-                claim.lose("it was revoked, or it has expired in an outage")
+                acquisition.lose("it was revoked, or it has expired in an outage")
         clock.shift_ms += by_ms
         backend.group().advance(by_ms)
 

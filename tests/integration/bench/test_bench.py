@@ -8,7 +8,7 @@ import re
 import subprocess
 import sys
 import time
-from statistics import median
+from statistics import median_high, median_low
 
 import pytest
 from tests.harness.speed import took_less
@@ -89,10 +89,10 @@ def test_ratio_and_result_follow_from_the_numbers(findings):
     for finding in findings:
         if finding["reference"] is None:
             assert finding["ratio"] is None
-        elif finding["turns"]:
-            assert finding["ratio"] == pytest.approx(median(finding["turns"]), rel=0.01, abs=ROUNDING)
         else:
             assert finding["ratio"] == pytest.approx(finding["value"] / finding["reference"], rel=0.01, abs=ROUNDING)
+        if turns := finding["turns"]:
+            assert median_low(turns) - ROUNDING <= finding["ratio"] <= median_high(turns) + ROUNDING
         for goal, met in ((finding["goal"], finding["met"]), (finding["floor"], finding["floor_met"])):
             if goal is None:
                 assert met is None

@@ -176,6 +176,15 @@ def test_a_percentile_needs_enough_calls():
     assert side_of(*range(1, 1001)).percentiles_ns()["p99.9"] == 999
 
 
+def test_a_row_shows_the_round_with_the_median_ratio():
+    row = Row("get", comparison.ONE_CALLER, 0)
+    for lease_ns, read_index_ns in [(100, 90_000), (200, 20_000), (400, 80_000)]:
+        row.lease.timings.add([lease_ns] * 3)
+        row.read_index.timings.add([read_index_ns] * 3)
+    saved = row.as_dict()
+    assert (saved["lease"]["p50_ns"], saved["read_index"]["p50_ns"], saved["ratio"]) == (400, 80_000, 200)
+
+
 def test_ratios_of_any_size_are_numbers():
     assert list(map(times, (1.254, 22.44, 99.96, 1000.4, 85_000))) == ["1.25", "22.4", "100", "1,000", "85,000"]
 

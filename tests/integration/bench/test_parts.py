@@ -10,13 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from tenure._bench import placement
+from tenure._bench import picture, placement
 from tenure._bench.bare import BareCluster
 from tenure._bench.load import Commands, apply_all, evaluated
 from tenure._bench.processes import Remote, RemoteFailure
-from tenure._bench.results import Finding, Goal, found_in_turns
+from tenure._bench.results import Finding, Goal, Shape, found_in_turns
+from tenure._bench.rounds import P50, P99, Series, findings_of
 from tenure._bench.skeleton import READ, SkeletonHost
-from tenure._bench.timing import Rounds, in_turns, percentile, processor_seconds, summarize
+from tenure._bench.timing import Rounds, in_turns, median_round, percentile, processor_seconds, summarize
 from tenure._store.machine import KeyValueMachine
 
 
@@ -41,7 +42,31 @@ def test_a_goal_is_judged_by_ratio_or_value():
 
 def test_a_machine_that_slows_down_in_the_middle_changes_no_ratio():
     finding = found_in_turns("x", "us", [(2.0, 1.0), (2.0, 1.0), (8.0, 4.0), (8.0, 4.0), (8.0, 1.0)], "y")
-    assert (finding.value, finding.reference, finding.ratio) == (8.0, 1.0, 2.0)
+    assert (finding.value, finding.reference, finding.ratio) == (8.0, 4.0, 2.0)
+    assert finding.turns == (2.0, 2.0, 2.0, 2.0, 8.0)
+
+
+@pytest.mark.parametrize(
+    ("rounds", "shown"),
+    [
+        ([(3, 2)], (3, 2)),
+        ([(10, 1), (20, 40), (90, 30)], (90, 30)),  # the two medians would be 20 and 30
+        ([(4, 1), (2, 1)], (4, 1)),
+        ([(2, 1), (4, 1)], (2, 1)),
+        ([(9, 1), (6, 2), (1, 1), (8, 4)], (6, 2)),
+        ([(9, 1), (8, 4), (1, 1), (6, 2)], (8, 4)),
+    ],
+)
+def test_the_round_with_the_median_ratio_is_shown_and_of_two_the_earlier(rounds, shown):
+    assert median_round(rounds) == shown
+    assert median_round(pair[::-1] for pair in rounds) == shown[::-1]
+
+
+def test_the_lease_and_read_index_keep_their_colours_in_any_company():
+    for names in (["lease read", "ReadIndex"], ["ReadIndex", "a", "b", "c", "d", "durable write", "lease read"]):
+        colours = {shape.name: colour for shape, colour in picture.coloured([Shape(name, [1]) for name in names])}
+        assert (colours.pop("lease read"), colours.pop("ReadIndex")) == (picture.LEASE, picture.READ_INDEX)
+        assert not {picture.LEASE, picture.READ_INDEX} & set(colours.values())
 
 
 def test_the_candidate_that_ran_second_begins_the_next_turn():
@@ -170,12 +195,16 @@ def test_distinct_commands_have_distinct_keys(count):
     assert machine.count() == count
 
 
+def p50_and_p99(ours, theirs):
+    return findings_of(Series("x", "reads", placement.anywhere([0], 3), "", (P50, P99)), ours, theirs)
+
+
 def test_one_stall_in_a_short_round_is_not_its_p99():
     rounds = Rounds()
     for turn in range(20):
         rounds.add(array("q", [400 + turn] * 98 + [12_000 if turn < 12 else 500]))
-    assert rounds.percentile(0.99) == 500
-    assert rounds.percentile(0.5) == 409.5
+    p50, p99 = p50_and_p99(rounds, rounds)
+    assert (p50.value, p99.value) == (0.409, 0.5)
 
 
 def test_a_machine_that_changes_its_speed_in_one_round_does_not_change_the_ratio():
@@ -183,9 +212,9 @@ def test_a_machine_that_changes_its_speed_in_one_round_does_not_change_the_ratio
     for own, reference in [(48, 40), (48, 40), (96, 40), (96, 80), (96, 80)]:
         ours.add(array("q", [own] * 100))
         theirs.add(array("q", [reference] * 100))
-    assert ours.percentile(0.5) / theirs.percentile(0.5) == 2.4
-    assert ours.ratios_to(theirs, 0.5) == (1.2, 1.2, 2.4, 1.2, 1.2)
-    assert ours.ratios_to(theirs, 0.99) == ()
+    p50, p99 = p50_and_p99(ours, theirs)
+    assert (p50.value, p50.reference, p50.turns) == (0.096, 0.08, (1.2, 1.2, 2.4, 1.2, 1.2))
+    assert p99.turns == ()
 
 
 def test_commands_are_a_function_of_their_seed():

@@ -22,7 +22,7 @@ SCRIPTS = sorted({path.stem for path in FOLDER.glob("*.py") if not path.stem.sta
 ENDS = {
     "apply": r"get of one key, Python, ns +\d",
     "attached": r"holder killed, leader of three +\d",
-    "awaited_writes": r"Coordinator.aio.dispatch +\d",
+    "awaited_writes": r"store.aio.set +[1-9].* redis.asyncio .* ratio \d",
     "backlogs": r"elections: \d",
     "cached": r'reads="everywhere" +\d',
     "checker": r"very high: .* \d",
@@ -52,6 +52,7 @@ ENDS = {
     "web_service": r"get\(\) +[1-9]",
 }
 NEEDS = {
+    "awaited_writes": "redis-server",
     "django_cache": "redis-server",
     "dynamodb": "wrk",
     "groups": "redis-benchmark",
@@ -97,6 +98,7 @@ def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):
     assert [name for name in (*from_memory, *by_quorum) if name not in table] == []
     assert max(saved[name]["min"] for name in from_memory) < min(saved[name]["min"] for name in by_quorum)
     assert (tmp_path / "reads.png").read_bytes().startswith(b"\x89PNG")
+    assert 0 < cases["test_get_on_the_leader"]["extra_info"]["p50_ns"] < cases[by_quorum[0]]["extra_info"]["p99_ns"]
     assert ">1000" not in printed
     delayed = cases["test_delayed[Lua script-10ms-read_index]"]
     assert delayed["stats"]["iterations"] == 1

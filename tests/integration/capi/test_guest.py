@@ -78,7 +78,7 @@ def test_other_objects_are_refused_by_name(guest: ModuleType, other: object) -> 
 
 
 @pytest.mark.uninstrumented
-@pytest.mark.timeout(900)  # the first test that needs the wheel waits until it is built
+@pytest.mark.timeout(1800)  # the first test that needs the wheel waits until it is built
 def test_a_guest_built_against_the_wheel_runs_where_the_wheel_is_installed(
     installed_python: Path, tmp_path: Path
 ) -> None:

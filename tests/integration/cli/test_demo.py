@@ -20,8 +20,8 @@ from tests.harness.processes import Process
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.clock import now_ns
-from tenure.cli.demo_cluster import Member, read_ready_line
-from tenure.cli.demo_view import ROLE_STYLES, Failover, Scene, Totals, lease_bar, plain_line, render, totals
+from tenure.cli.demo.cluster import Member, read_ready_line
+from tenure.cli.demo.view import ROLE_STYLES, Failover, Scene, Totals, lease_bar, plain_line, render, totals
 
 from .processes import TENURE, environment, plain, tenure
 

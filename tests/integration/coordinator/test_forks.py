@@ -163,7 +163,7 @@ def test_a_call_imports_nothing(cluster):
 
 
 LOCKED = """
-tenure._api.locks.claims.GRACE_S = HANG_S
+tenure._api.locks.acquisitions.GRACE_S = HANG_S
 
 def child(lock):
     found = {"lost": lock.lost.is_set(), "waited": lock.lost.wait(3600)}

@@ -16,11 +16,14 @@ from tests.harness.local_cluster import LocalCluster
 from tests.harness.speed import fast_enough
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.groups.test_tools import run
 
 import tenure
+from tenure._api.caching.keys import PREFIX as CACHED
 from tenure.adapters import dynamodb
 from tenure.coordinator import ShardedCoordinator
 from tenure.errors import Closed, InvalidArgument
+from tenure.migration.left_out import OWN_PREFIXES
 
 
 @pytest.fixture
@@ -94,6 +97,18 @@ def test_a_listing_shows_a_key_of_two_groups_once(engine):
     stray = next(key for key in keys if coordinator.group_of(key) is coordinator.groups[2])
     del store[stray]
     assert list(store.items(stray)) == [(stray, b"misplaced")], "a key that only other groups have stays listed"
+
+
+def test_an_export_fails_while_the_other_groups_have_keys_of_users(engine, tmp_path):
+    coordinator = ShardedCoordinator.over(engine)
+    export = ("export", f"redis://{engine.redis_address}", tmp_path / "keys.rdb", "--replace")
+    coordinator.groups[0].kv["near"] = b""
+    for group in coordinator.groups[1:]:
+        group.kv.set_many({prefix + b"a": b"" for prefix in set(OWN_PREFIXES) - {CACHED}})
+        assert group.kv.cached(ttl=3600, name="double")(lambda n: 2 * n)(1) == 2
+    assert "1 keys copied, 0 not copied" in run(*export)
+    coordinator.groups[1].kv["far"] = coordinator.groups[4].kv["tenure:limit;"] = b""
+    assert "not copied: 2 keys of the other groups: save them with `tenure backup`" in run(*export, exit_code=1)
 
 
 @pytest.mark.parametrize("groups", [1, 3])

@@ -20,7 +20,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure._api.locks import claims
+from tenure._api.locks import acquisitions
 from tenure._process import clock
 from tenure._remote.connection import Connection
 from tenure._store.locks import FOR_EVER_MS, GIVE_BACK, TAKE, decode, encode
@@ -65,7 +65,7 @@ def waiting(cluster):
 def ahead(monkeypatch):
     """Seconds for which the machine was suspended."""
     suspended = [0.0]
-    monkeypatch.setattr(claims, "now_s", lambda: clock.now_s() + suspended[0])
+    monkeypatch.setattr(acquisitions, "now_s", lambda: clock.now_s() + suspended[0])
     return suspended
 
 

@@ -70,6 +70,7 @@ def test_expired_keys_are_not_listed(store):
         assert time.monotonic() < began + HANG_S
     assert time.monotonic() > began + 0.09
     assert store.get("short") is None
+    store.set("short", b"")  # otherwise its removal raises the version during a later test
 
 
 # ----------------------------------------------------------------------------------------------------- transactions

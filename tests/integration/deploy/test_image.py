@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -14,7 +15,7 @@ import pytest
 ROOT = Path(__file__).parents[3]
 OF_THE_IMAGE = re.compile(r"(?<![\w.])/(source|wheels|data)\b")
 
-pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(1800)]
 
 
 def steps() -> list[tuple[str, str]]:
@@ -35,15 +36,14 @@ def copy_checkout(to: Path) -> None:
             (to / name).write_bytes((ROOT / name).read_bytes())
 
 
-def test_the_image_has_a_member_that_starts(tmp_path: Path) -> None:
-    if not (ROOT / ".git").exists():
-        pytest.skip("needs the repository")
+def check_image(tmp_path: Path, instructions: list[tuple[str, str]]) -> None:
+    """Follow the instructions, and start a member with the result."""
     # With PYTHONPATH, pip would find this checkout installed, and the member would run it instead of the wheel.
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "TENURE_"))}
     environment["TENURE_QUICK"] = "1"  # the steps are under test, not the optimizer
     entry = None
     stage = 0
-    for instruction, rest in steps():
+    for instruction, rest in instructions:
         if instruction == "FROM":  # another Python, with nothing but pip
             stage += 1
             subprocess.run([sys.executable, "-m", "venv", str(tmp_path / f"python-{stage}")], check=True)
@@ -72,3 +72,19 @@ def test_the_image_has_a_member_that_starts(tmp_path: Path) -> None:
     assert started.returncode == 0, started.stderr
     assert json.loads(started.stdout)["ready"]
     assert "scripts" not in started.stderr  # the warning of a member without Lua
+
+
+def test_the_last_stage_has_a_member_that_starts(distributions: tuple[Path, Path], tmp_path: Path) -> None:
+    """The wheel that other tests use stands in for that of the first stage, which takes minutes to compile."""
+    (tmp_path / "wheels").mkdir()
+    shutil.copy(distributions[1], tmp_path / "wheels")
+    instructions = steps()
+    last_stage = max(position for position, (instruction, _) in enumerate(instructions) if instruction == "FROM")
+    check_image(tmp_path, instructions[last_stage:])
+
+
+@pytest.mark.release
+def test_the_image_has_a_member_that_starts(tmp_path: Path) -> None:
+    if not (ROOT / ".git").exists():
+        pytest.skip("needs the repository")
+    check_image(tmp_path, steps())

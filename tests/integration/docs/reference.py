@@ -25,7 +25,7 @@ from tests.harness.waiting import HANG_S
 from tests.integration.services.runs import run_here
 
 import tenure._redis.commands.every
-import tenure._redis.connections.session
+import tenure._redis.connections.local.session
 from tenure import errors
 from tenure._observation.families import text_of
 from tenure._observation.metrics import process_metrics, store_metrics
@@ -56,9 +56,16 @@ HEADLINES = {  # rows of the benchmarks, and what a newcomer calls them
     "Redis GET, 50 clients": "Redis `GET` by 50 clients",
 }
 AGAINST_READ_INDEX = {
-    "`get`, no delay": "`get` under a lease, members on one machine",
-    "`get`, 1 ms": "the same with 1 ms between members, each way",
-    "Lua script, 1 ms": "a Redis client's Lua script, with that delay",
+    "`get`, no relay": "`get` under a lease, as plotted above",
+    "`get`, 1 ms": "the same through a relay that adds 1 ms each way",
+    "Lua script, 1 ms": "a Redis client's Lua script, with that relay",
+}
+AGAINST_REDIS = {  # its clients
+    "`redis.asyncio` with hiredis": (
+        "64 tasks await writes: one member, no network hop",
+        "redis.asyncio, Redis syncs too",
+    ),
+    "valkey-glide": ("the same", "valkey-glide"),
 }
 FAILOVER = "leader killed, until the next write"
 FAMILIES = {  # of commands, by how their names begin; the options that a whole family has are shown once
@@ -103,6 +110,9 @@ def headline_figures() -> str:
     leases = ((meaning, *found[name]) for name, meaning in AGAINST_READ_INDEX.items())
     rows = [(meaning, ours, f"{theirs} (ReadIndex)", f"1/{ratio}") for meaning, ours, theirs, ratio in leases]
     rows += [(meaning, *found[name]) for name, meaning in HEADLINES.items()]
+    for name, (meaning, client) in AGAINST_REDIS.items():
+        ours, theirs, ratio = found[name]
+        rows.append((meaning, ours, f"{theirs} ({client})", ratio))
     failover = ("failover: from killing the leader to the next write, median", found[FAILOVER][0], "", "")
     text = table(("", "tenure", "for comparison", "ratio"), [*rows, failover])
     return text.replace("(skeleton)", "(the same messages and disk syncs without Raft)")

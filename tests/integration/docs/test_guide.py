@@ -162,6 +162,7 @@ def test_console_examples(document, folder):
         assert re.findall(r"^visit (\d+)$", output, re.MULTILINE) == ["1", "2", "1", "2"]
         assert "\n2\n" in output
         assert "leader" in output
+        assert re.search(r"^tenure_shared_lease_hits [1-9]", output, re.MULTILINE)
     if document == "docs/security.md":
         assert output.count('"ready": true') == 3
         assert '{"healthy": true}\nOK\n' in output
@@ -184,6 +185,28 @@ def test_console_examples(document, folder):
         assert json.loads((work / "shop-4.ready").read_text())["member"] == 4
         assert json.loads((work / "shop-5.ready").read_text())["member"] == 5
         assert (work / "shop-2" / "before-recovery" / "identity").exists()
+
+
+def test_the_install_command_takes_the_compiled_wheel_with_the_extras_of_its_page(folder):
+    work, environment = folder
+    (work / "dist").mkdir()
+    compiled = "dist/tenure-1.0-cp311-cp311-linux_x86_64.whl"
+    for name in (compiled, "dist/tenure-1.0-py3-none-any.whl", "dist/tenure-1.0.tar.gz"):  # as from `make dist`
+        (work / name).touch()
+    page = (ROOT / "docs/getting-started.md").read_text(encoding="utf-8")
+    [command] = re.findall(r"^    (pip install .*)$", page, re.MULTILINE)
+    output = run(["bash", "-eu"], f'pip() {{ echo "$@"; }}\n{command}\n', work, environment)
+    assert f"install {compiled}[cli,prometheus]" in output.splitlines()
+
+
+def test_a_reader_can_replicate_a_class_in_the_directory_of_the_first_program(folder):
+    work, environment = folder
+    write_files(parsed("docs/getting-started.md", "A first program"), work)
+    (work / "own_class.py").write_text(parsed("docs/engine.md")[0].text)
+    first = commands(parsed("docs/getting-started.md", "A first program"))[:2]
+    output = run(["bash", "-eu"], "\n".join([*first, "python own_class.py\n"]), work, environment)
+    assert "visit 1" in output
+    assert "not enough of hat" in output
 
 
 def test_the_examples_of_every_release_are_kept():

@@ -22,7 +22,7 @@ from tests.integration.sharing.workers import keepers
 
 import tenure
 
-from .documents import ROOT, blocks, commands, released, tiered
+from .documents import ROOT, blocks, commands, parsed, released, tiered
 
 DOCUMENT = "docs/recipes.md"
 FILE = re.compile(r"# (\S+\.py)(, at its end)?\n")
@@ -83,6 +83,17 @@ shared = pytest.mark.parametrize(
 )
 
 
+def is_current(document: str, section: str | None) -> bool:
+    """Whether today's manual has the same blocks in this section, after the same first command."""
+
+    def shown(page: str) -> tuple[list[str], list[str]]:
+        return [block.text for block in parsed(page, section)], commands(parsed(page))[:1]
+
+    current = f"docs/{Path(document).name}"
+    has_section = section is None or f"\n## {section}\n" in (ROOT / current).read_text()
+    return has_section and shown(document) == shown(current)
+
+
 @pytest.fixture(params=tiered([DOCUMENT, *RELEASED]))
 def recipe(request, tmp_path):
     """Sets up one section of the document."""
@@ -92,7 +103,10 @@ def recipe(request, tmp_path):
         is_page = section == "Django" and (ROOT / page).exists()
         if not is_page and request.param != DOCUMENT and f"\n## {section}\n" not in (ROOT / request.param).read_text():
             pytest.skip("this release had no such recipe")
-        cooked = Recipe(*((page, None) if is_page else (request.param, section)), tmp_path)
+        source = (page, None) if is_page else (request.param, section)
+        if request.param != DOCUMENT and is_current(*source):
+            pytest.skip("this recipe has not changed since the release, so today's page tests it")
+        cooked = Recipe(*source, tmp_path)
         stack.enter_context(cooked.processes)
         return cooked
 

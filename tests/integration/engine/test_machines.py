@@ -277,13 +277,13 @@ def test_batches_are_taken_apart_to_find_the_one_that_raises(clusters):
 def test_without_snapshots_the_member_stops_and_can_be_started_again(clusters, caplog):
     cluster = clusters(1, machine=PlainLedger)
     leader = cluster.leading_engine()
-    leader.propose(b"add ada 5")
+    index = leader.propose(b"add ada 5").index + 1
     with pytest.raises((OutcomeUnknown, MemberFailed)):
         leader.propose(b"break ada")
     wait_until(lambda: leader.state is State.FAILED, "it goes on with half a command")
-    with pytest.raises(MemberFailed, match=r"for the command at index 3.*restart this member"):
+    with pytest.raises(MemberFailed, match=rf"for the command at index {index}.*restart this member"):
         leader.propose(b"add ada 1")
-    wait_until(lambda: "for the command at index 3" in caplog.text, "the log does not say so")
+    wait_until(lambda: f"for the command at index {index}" in caplog.text, "the log does not say so")
     restart(cluster)
     assert cluster.leading_engine().propose(b"add ada 1").value == b"6"
 

@@ -7,7 +7,7 @@ from tests.harness.ports import free_port
 from tests.harness.proxy import port_of
 from tests.harness.timing import STABLE
 
-from tenure.cli.demo_cluster import DemoCluster
+from tenure.cli.demo.cluster import DemoCluster
 from tenure.engine._network import ports
 from tenure.errors import AddressUnavailable
 from tenure.testing import Cluster

@@ -81,7 +81,7 @@ def test_without_a_majority_only_the_first_call_waits(caplog, compute_once):
 
 @pytest.mark.parametrize("timeout", [None, 600])
 def test_a_lock_that_meets_the_outage_first_raises_and_spares_the_next_calls(monkeypatch, timeout):
-    monkeypatch.setattr("tenure._api.locks.claims.GRACE_S", 0.1)
+    monkeypatch.setattr("tenure._api.locks.acquisitions.GRACE_S", 0.1)
     with LocalCluster(3, config=OUTAGE) as cluster:
         cache = cache_over(cluster.leader, fail_open=True, timeout=math.inf)
         for id in cluster.follower_ids():

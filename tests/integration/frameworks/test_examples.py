@@ -77,7 +77,7 @@ def test_the_site_starts_and_shows_a_banner_as_its_readme_says(example, processe
 # ------------------------------------------------------------------------------------------------- a rolling restart
 
 
-@pytest.fixture(params=["directory", "three members", "PostgreSQL", "URL of members"])
+@pytest.fixture
 def machines(request, tmp_path):
     """The variables of three instances."""
     if request.param == "directory":
@@ -144,12 +144,19 @@ def load(request, rotation):
             thread.join()
 
 
-@pytest.mark.parametrize(
-    ("name", "command", "request_of_visitor"),
-    [("shop", "uvicorn app:app --port {}", order), ("site", "gunicorn config.wsgi --bind 127.0.0.1:{}", visit)],
-    ids=["shop", "site"],
-)
-def test_a_rolling_restart_fails_no_request(example, machines, processes, name, command, request_of_visitor):
+SERVICES = {"shop": ("uvicorn app:app --port {}", order), "site": ("gunicorn config.wsgi --bind 127.0.0.1:{}", visit)}
+# CI gives each kind of store one of the services. The release check runs the other pairs.
+IN_CI = {"directory": "site", "three members": "shop", "PostgreSQL": "site", "URL of members": "shop"}
+RESTARTS = [
+    pytest.param(store, name, marks=[] if name == IN_CI[store] else [pytest.mark.release])
+    for store in IN_CI
+    for name in SERVICES
+]
+
+
+@pytest.mark.parametrize(("machines", "name"), RESTARTS, indirect=["machines"])
+def test_a_rolling_restart_fails_no_request(example, machines, processes, name):
+    command, request_of_visitor = SERVICES[name]
     folder, ports = example(name), free_ports(3)
 
     def start(position):

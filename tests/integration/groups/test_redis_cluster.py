@@ -165,6 +165,75 @@ def test_the_map_has_the_shape_of_redis_and_lists_followers_as_replicas(shop):
     assert (hello[b"mode"], hello[b"cluster"]) == (b"cluster", b"shop")
 
 
+def as_map(reply):
+    """RESP2 has a flat list in place of a map."""
+    return reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_shards_have_the_shape_of_redis_and_agree_with_slots(shop, real, protocol):
+    def shape(shard):
+        node = as_map(as_map(shard)[b"nodes"][0])
+        fields = [
+            (name, type(value)) for name, value in node.items() if value != b""
+        ]  # Redis 7.0 has an empty hostname
+        return type(shard), list(as_map(shard)), list(map(type, as_map(shard)[b"slots"])), fields, node[b"health"]
+
+    def agree():
+        found, slots = ours.run("CLUSTER SHARDS; CLUSTER SLOTS")
+        nodes = [list(map(as_map, as_map(shard)[b"nodes"])) for shard in found]
+        described = [
+            [*as_map(shard)[b"slots"], *([one[b"endpoint"], one[b"port"], one[b"id"]] for one in members)]
+            for shard, members in zip(found, nodes, strict=True)
+        ]
+        roles = [[one[b"role"] for one in members] for members in nodes]
+        is_whole = described == slots and roles == [[b"master"], [b"master"], [b"master", b"replica"]]
+        return is_whole and all(shape(shard) == expected for shard in found)
+
+    with shop.wire(1) as ours, Wire(real) as theirs:
+        for wire in (ours, theirs):
+            wire.call("HELLO", protocol)
+        expected = shape(theirs.call("CLUSTER", "SHARDS")[0])
+        wait_until(agree)
+
+
+# The policies that Redis has added or changed between 7.0 and 7.4, which members report as their version.
+REVISED_TIPS = {
+    *("acl|deluser", "acl|save", "acl|setuser", "client|setname", "config|resetstat", "config|rewrite"),
+    *("latency|reset", "msetnx", "randomkey", "scan", "wait"),
+}
+
+
+def test_the_routing_tips_are_those_of_redis(shop, real):
+    def policies(rows):
+        return {name: [tip for tip in row[7] if b"_policy:" in tip] for name, row in rows.items()}
+
+    with shop.wire(1) as ours, Wire(real) as theirs:
+        our_rows, their_rows = rows_of(ours), rows_of(theirs)
+        is_older = b"redis_version:7.0." in theirs.call("INFO", "server")
+    found, compared = policies(our_rows), 0
+    for name, tips in policies(their_rows).items():
+        if name.partition("|")[0] in our_rows and not (is_older and name in REVISED_TIPS):
+            assert found.get(name, []) == tips, name
+            compared += bool(tips)
+    assert compared >= 30
+    assert [our_rows[name][1] for name in ("config|set", "slowlog|len")] == [-4, 2]
+
+
+def test_each_member_counts_its_own_subscribers(shop):
+    leader, channel = shop.leader_of(2), shop.name_in(2, "channel")
+    (follower,) = set(shop.groups[2]) - {leader}
+    questions = (
+        f"PUBSUB SHARDNUMSUB {channel}; PUBSUB NUMSUB news; PUBSUB SHARDCHANNELS {channel}; PUBSUB CHANNELS news"
+    )
+    with shop.wire(follower) as subscriber, shop.wire(follower) as here, shop.wire(leader) as there:
+        subscriber.run(f"SSUBSCRIBE {channel}; SUBSCRIBE news; PSUBSCRIBE n*")
+        wait_until(lambda: there.call("SPUBLISH", channel, "x") == 1, "the leader knows of the subscriber")
+        name = channel.encode()
+        assert here.run(f"{questions}; PUBSUB NUMPAT") == [[name, 1], [b"news", 1], [name], [b"news"], 1]
+        assert there.run(f"{questions}; PUBSUB NUMPAT") == [[name, 0], [b"news", 0], [], [], 0]
+
+
 def test_hello_group_allows_only_own_commands_and_reads_until_auth_or_reset(shop):
     def is_allowed():
         locks, read = wire.run(f"TENURE.LOCKS; MGET {OWN} {FOREIGN}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 import signal
@@ -14,7 +15,7 @@ import redis
 from click.testing import CliRunner
 from tests.harness.processes import TENURE
 from tests.harness.served_groups import ACCESS_KEY, SECRET_KEY, ServedGroups, create_table
-from tests.harness.timing import SHORT_PROMISES
+from tests.harness.timing import FAILOVER, SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.migration.data import CREATE
 
@@ -72,6 +73,30 @@ def test_g8_status_and_export_see_the_last_group(tmp_path):
         assert re.search(r"1 +8192-16383 +none", run("status", first, *LONGEST, exit_code=1))
         shop.kill(5 - leader)
         wait_until(lambda: "no member of group 1 answers" in run("status", first, *LONGEST, exit_code=1))
+
+
+def test_cluster_info_reports_the_slots_of_a_group_without_its_majority(tmp_path):
+    def reports(ok, failed, health):
+        info, shards = wire.run("CLUSTER INFO; CLUSTER SHARDS")
+        counts = b"state:ok\r\ncluster_slots_assigned:16384\r\ncluster_slots_ok:%d\r\n" % ok
+        return counts in info and b"slots_fail:%d\r\n" % failed in info and shards[1][3][0][-1] == health
+
+    with ServedGroups(tmp_path, (1, 2), config=FAILOVER) as shop, shop.wire(1) as wire:
+        wait_until(lambda: reports(16384, 0, b"online"))
+        shop.kill(2)
+        wait_until(lambda: reports(8192, 8192, b"online"))
+        shop.kill(3)
+        wait_until(lambda: reports(8192, 8192, b"fail"))
+
+
+def test_g2_status_fails_if_the_files_differ_in_the_number_of_groups(tmp_path):
+    shop = ServedGroups(tmp_path, (1, 1, 1), config=SHORT_PROMISES)
+    shop.arguments[1][0] = str(shop.write(tmp_path / "two.toml", [[1], [2]]))
+    with contextlib.closing(shop):
+        shop.start_all()
+        list(map(shop.leader_of, range(3)))
+        shown = run("status", shop.address(1, "admin"), *LONGEST, exit_code=1)
+        assert "differ in the number of groups (2 for member 1; 3 for members 2, 3)" in shown
 
 
 @pytest.fixture(scope="module")

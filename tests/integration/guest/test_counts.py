@@ -15,7 +15,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, SLOWDOWN, wait_until, wait_until_async
 
 import tenure
-from tenure._api.locks import claims
+from tenure._api.locks import acquisitions
 
 FEW = 24  # the member of `connect` runs in this process, so both ends of a connection count
 
@@ -61,8 +61,10 @@ def test_watchers_waiters_schedules_and_held_locks_share_a_few_threads_and_descr
         async with store.aio.lock("popular", ttl=600):
             waiters = [asyncio.create_task(take_turn()) for _ in range(1000)]
             await asyncio.to_thread(wait_until, lambda: store.waiting() == len(ready) == 1000, "all wait")
-            until = max(lock.lost.claim.until for lock in held)
-            await wait_until_async(lambda: all(lock.lost.claim.until > until for lock in held), "they are renewed")
+            until = max(lock.lost.acquisition.until for lock in held)
+            await wait_until_async(
+                lambda: all(lock.lost.acquisition.until > until for lock in held), "they are renewed"
+            )
             during = counts()
         await store.aio.set_many({f"inbox/{number}/mail": b"%d" % number for number in range(1000)})
         assert await asyncio.gather(*watchers) == [b"%d" % number for number in range(1000)]
@@ -70,7 +72,7 @@ def test_watchers_waiters_schedules_and_held_locks_share_a_few_threads_and_descr
         assert not any(lock.lost.is_set() for lock in held)
         return during
 
-    monkeypatch.setattr(claims, "RENEWALS", 30)  # so that the test need not wait long for one
+    monkeypatch.setattr(acquisitions, "RENEWALS", 30)  # so that the test need not wait long for one
     ready = []
     store["warm"] = b""
     before = counts()

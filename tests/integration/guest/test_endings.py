@@ -240,3 +240,29 @@ def test_closing_with_asyncio_lets_the_blocks_of_other_tasks_end(member, store, 
     monkeypatch.setattr(calls, "BLOCKS_S", ENDLESS_S)
     asyncio.run(serve())
     assert member.elected("scheduler").owner() is member.lock("singleton").owner() is None
+
+
+def test_a_signal_handler_may_close_a_shared_store_while_its_thread_waits_for_that_close(tmp_path):
+    """A tracer stands for the handler. It runs at each line of `Thread.join`, once the awaited thread has ended."""
+    program = """
+        import faulthandler, sys, threading, tenure
+        from tenure._process import ending
+        faulthandler.dump_traceback_later(float(sys.argv[2]), exit=True)
+        store = tenure.open(sys.argv[1], shared=True)
+        [link] = [one for one in threading.enumerate() if one.name == "tenure-link"]
+
+        def handler(frame, event, _):
+            if frame.f_code.co_filename == threading.__file__:
+                if event == "line" and link not in threading.enumerate():
+                    ending.take(ending.closing)
+                    print("closed again")
+                return handler
+
+        sys.settrace(handler)
+        ending.take(ending.closing)
+        sys.settrace(None)
+    """
+    command = [sys.executable, "-c", textwrap.dedent(program), tmp_path / "data", str(HANG_S)]
+    done = subprocess.run(command, capture_output=True, text=True, env=environment(), check=False)
+    assert done.returncode == 0, done.stderr
+    assert "closed again" in done.stdout

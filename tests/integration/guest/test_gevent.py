@@ -16,7 +16,7 @@ PATCH = "from gevent import monkey; monkey.patch_all()"
 PROGRAM = """
     import dataclasses, sys, tenure
     {lengthen}
-    tenure._api.locks.claims.RENEWALS = 60
+    tenure._api.locks.acquisitions.RENEWALS = 60
     _, directory, address, way = sys.argv
     config = tenure.Config(call_timeout_s={hang_s}, stall_limit_s={hang_s})
     if way == "connect":
@@ -36,8 +36,8 @@ PROGRAM = """
     assert (flags.number, watcher.get(timeout={hang_s}).value) == (1, b"1")
 
     with store.lock("stock", ttl={hang_s}) as lock:
-        until = lock.lost.claim.until
-        while lock.lost.claim.until == until and not lock.lost.is_set():  # no other greenlet runs until the renewal
+        until = lock.lost.acquisition.until
+        while lock.lost.acquisition.until == until and not lock.lost.is_set():  # no other greenlet runs meanwhile
             pass
         assert not lock.lost.is_set()
 

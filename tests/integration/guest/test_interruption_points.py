@@ -18,6 +18,11 @@ CASES = [
     for disturbance in ("interrupt", "collect", "nest", "fork")
     if (way, disturbance) != ("open", "fork")  # a member that is not shared stays with the parent
 ]
+# CI has each disturbance with a shared store and with one other way. `test_every_point` has all pairs.
+IN_CI = {("connect", "interrupt"), ("open", "collect"), ("connect", "nest"), ("postgresql", "fork")}
+SAMPLED = [
+    pytest.param(*case, marks=[] if case[0] == "shared" or case in IN_CI else [pytest.mark.release]) for case in CASES
+]
 
 
 def check(tmp_path, way, disturbance, points):
@@ -52,7 +57,7 @@ def check(tmp_path, way, disturbance, points):
     return int(last[0].removeprefix("points: "))
 
 
-@pytest.mark.parametrize(("way", "disturbance"), CASES)
+@pytest.mark.parametrize(("way", "disturbance"), SAMPLED)
 def test_a_sample_of_the_points(tmp_path, way, disturbance):
     assert check(tmp_path, way, disturbance, "5") >= 50
 

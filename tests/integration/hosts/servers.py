@@ -7,12 +7,14 @@ import http.client
 import itertools
 import json
 import os
+import re
 import shlex
 import shutil
 import socket
 import subprocess
 import sys
 import sysconfig
+import time
 from pathlib import Path
 
 from tests.harness.ports import free_port
@@ -32,6 +34,14 @@ def is_running(pid):
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
     except OSError:
         return False
+
+
+def has_handler(pid, number):
+    try:
+        caught = re.search(r"SigCgt:\s*(\w+)", Path(f"/proc/{pid}/status").read_text())[1]
+    except OSError:
+        return False
+    return is_running(pid) and bool(int(caught, 16) >> (number - 1) & 1)
 
 
 class Server(contextlib.ExitStack):
@@ -154,6 +164,24 @@ class CeleryWorker(QueueWorker):
     def enqueue(self, arguments):
         with self._client.connection_for_write() as connection:
             self._client.send_task("job", arguments, connection=connection, ignore_result=True)
+
+    def recycle(self, worker):
+        """Repeats the signal until the child's handler has run, which removes itself.
+
+        A child that has just answered is about to block until its next job. If a signal arrives right before a
+        blocking call, Python runs the handler only after that call.
+        """
+
+        def has_arrived():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(worker, self.host.recycle)
+            time.sleep(1)
+            return not has_handler(worker, self.host.recycle)
+
+        if self.host.recycle is None:
+            super().recycle(worker)
+        else:
+            wait_until(has_arrived, "the child handles its signal")
 
 
 class RqWorker(QueueWorker):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from functools import partial
-from itertools import cycle, product
+from itertools import product
 
 import pytest
 from tests.harness.postgresql_server import new_store
@@ -42,9 +42,13 @@ STORES = {
 }
 
 
-# CI gives each host a shared store, and one of the other kinds in turn. The release check runs all other pairs.
-OTHER_KINDS = [kind for kind in STORES if kind != "shared"]
-IN_CI = {*product(HOSTS, ["shared"]), *zip(HOSTS, cycle(OTHER_KINDS))}
+# CI gives each host a shared store, and each server one of the other kinds. The release check runs all other pairs.
+IN_CI = {
+    *product(HOSTS, ["shared"]),
+    *product(["gunicorn-sync", "uvicorn", "celery-prefork", "multiprocessing-fork"], ["connect"]),
+    *product(["gunicorn-gevent", "granian"], ["postgresql"]),
+    *product(["uwsgi-threads", "rq"], ["shared-postgresql"]),
+}
 IN_CI -= {*product(["gunicorn-sync", "uvicorn", "granian"], ["shared"])}  # `test_stop_and_reload.py` has these
 CASES = [
     pytest.param(

@@ -16,7 +16,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.clock import now_ns
-from tenure._host.exporter import Exporter
+from tenure._host.attached.exporter import Exporter
 from tenure._store.views.attached import Reader
 from tenure._store.views.watching import Interest
 from tenure.errors import ForkedProcess

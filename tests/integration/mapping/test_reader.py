@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.harness.waiting import HANG_S, wait_until
 
-from tenure._host.exporter import Exporter
+from tenure._host.attached.exporter import Exporter
 from tenure._redis.codec import encode
 from tenure._store.reads.lease_reads import LeaseReads, ReaderCell
 from tenure._store.views.reading import UNDECIDED

@@ -177,7 +177,8 @@ def test_keys_of_a_database_that_the_target_lacks_are_refused(start, member):
     source = start("redis-server", "--databases", "20")
     source("MSET near 1 far 2")
     source("MOVE far 17")
-    assert copy(source.url, member) == Report(1, {"b'far' in database 17": f"{member.url} has no database 17"})
+    reason = f"{member.url} has no database 17; to leave the database behind, add --skip-database 17"
+    assert copy(source.url, member) == Report(1, {"b'far' in database 17": reason})
     assert member("KEYS *") == [b"near"]
 
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 import signal
 import tempfile
+import time
 from pathlib import Path
 
 import pytest
 from tests.harness.postgresql_operations import end_sessions
 from tests.harness.postgresql_server import PASSWORD, url_of
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import keepers, mapped_stores
 
 from tenure.errors import StorageError
@@ -107,3 +108,16 @@ def test_a_folder_that_others_can_enter_is_refused(site, tmp_path, monkeypatch):
     (tmp_path / f"tenure-{os.geteuid()}").chmod(0o777)
     with pytest.raises(StorageError, match=r"not a private folder.*TMPDIR"):
         site.open(shared=True)
+
+
+def test_closures_of_stores_with_different_names_do_not_compete(site):
+    def is_cached(store, tenant):
+        @store.cached(ttl=600, timeout=HANG_S)
+        def fetch():
+            return [tenant, time.monotonic_ns()]
+
+        return fetch() == fetch()
+
+    other = type(site)(site.server, site.stack)
+    stores = (site.open(), other.open(shared=True), site.open(shared=True), other.open())
+    assert [is_cached(store, tenant) for tenant, store in enumerate(stores)] == [True, True, False, False]

@@ -11,9 +11,9 @@ from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
-from tenure._host import forwarder
 from tenure._host.python.completions import CompletionInbox
 from tenure._host.python.host_core import DELIVER
+from tenure._host.requests import forwarder
 from tenure._redis.codec import encode as command
 from tenure._store import deduplication
 
@@ -58,7 +58,7 @@ def test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one(
             wire.send(encode("INCR", "by-client"))
             numbered = [deduplication.encode(SESSION, n, 1, command((b"INCR", b"by-caller"))) for n in (1, 2)]
             waits = beside.submit(follower.core.call, DELIVER, numbered[0], 1, time.monotonic_ns() + LIMIT_NS)
-            claim = follower.core.post(DELIVER, numbered[1], 1, inbox, 1)
+            handle = follower.core.post(DELIVER, numbered[1], 1, inbox, 1)
             wait_until(lambda: third.machine.get(b"by-client") == b"1" and third.machine.get(b"by-caller") == b"2")
             third.close()
             leader.close()
@@ -69,7 +69,7 @@ def test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one(
             assert waits.result() is None  # else it says that nothing was carried out
             inbox.drain(finished)
             assert not finished
-            assert not claim.give_up()
+            assert not handle.give_up()
         made.start(third.id)
         with Wire(made.elect().port) as wire:
             assert [wire.call("GET", "by-client"), wire.call("GET", "by-caller")] == [b"1", b"2"]

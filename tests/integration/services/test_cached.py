@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
 import dataclasses
 import enum
@@ -165,26 +166,47 @@ def test_a_waiter_that_looks_while_a_failure_is_reported_stores_its_result(
     assert (type(first.exception(HANG_S)), second.result(HANG_S), gated.call()) == (StopIteration, 2, 2)
 
 
+@pytest.fixture
+def sightings(monkeypatch):
+    """For each failure of a computation, the threads that have read of it."""
+    found, read = collections.defaultdict(set), computation.Computation._read
+
+    async def noted(self, calls):
+        entry = await read(self, calls)
+        if entry[2] is not None:
+            found[entry[2]].add(threading.get_ident())
+        return entry
+
+    monkeypatch.setattr(computation.Computation, "_read", noted)
+    monkeypatch.setattr(computation, "FAILURE_TTL_MS", b"3600000")
+    return found
+
+
 @pytest.mark.parametrize("outcome", ["raises", "is too large"])
-def test_the_waiters_of_a_failed_computation_compute_side_by_side(tmp_path, pool, waiters, outcome):
+@pytest.mark.parametrize("failures", [1, 2])
+def test_one_waiter_tries_again_and_after_two_failures_all_compute(tmp_path, waiters, sightings, outcome, failures):
     runs, together = [], threading.Barrier(3)
-    with tenure.open(tmp_path, config=dataclasses.replace(STABLE, max_unit_bytes=1 << 20)) as store:
+    config = dataclasses.replace(STABLE, max_unit_bytes=1 << 20)
+    with tenure.open(tmp_path, config=config) as store, ThreadPoolExecutor(5) as pool:
 
         @store.cached(ttl=600, claim_ttl=10 * HANG_S, timeout=HANG_S)
         def page():
             runs.append(None)
-            if len(runs) > 1:
+            if (number := len(runs)) > 2:
                 together.wait(HANG_S)
+            elif number == 2:  # the one that tries again may not have read of the first failure
+                wait_until(lambda: sum(len(one - {threading.get_ident()}) for one in list(sightings.values())) == 3)
+            else:
+                wait_until(lambda: len(waiters) == 4)
+            if number > failures:
                 return "small"
-            wait_until(lambda: len(waiters) == 3)
             return "x" * (2 << 20) if outcome == "is too large" else 1 / 0
 
-        first = pool.submit(page)
+        calls = [pool.submit(page)]
         wait_until(lambda: runs)
-        others = [pool.submit(page) for _ in range(3)]
-        assert [one.result(HANG_S) for one in others] == ["small"] * 3
-        assert (first.exception(HANG_S) is None) == (outcome == "is too large")
-        assert (page(), len(runs)) == ("small", 4)
+        calls += [pool.submit(page) for _ in range(4)]
+        assert sum(one.exception(HANG_S) is None and one.result() == "small" for one in calls) == 5 - failures
+        assert (page(), len(runs)) == ("small", 2 if failures == 1 else 5)
 
 
 def test_a_failure_keeps_no_later_callers_from_sharing_a_computation(box, pool, waiters):

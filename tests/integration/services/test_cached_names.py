@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import enum
 import functools
+import importlib
 import inspect
 import itertools
 import pickle
@@ -16,12 +18,22 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from tests.harness.waiting import collect_garbage
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, collect_garbage
 
+import tenure
+from tenure._api.caching import closures, ownership
+from tenure._api.caching.keys import Keys
 from tenure._api.databases import Database
 from tenure.testing import Sandbox
 
 numbers = itertools.count()
+
+
+@pytest.fixture(autouse=True)
+def _no_owners():
+    ownership.forget_owners()
 
 
 @pytest.fixture
@@ -78,6 +90,68 @@ def test_a_script_also_invalidates_the_keys_of_older_processes(store, run):
         assert not names_in(store)
 
 
+def test_a_script_invalidates_its_results_however_it_was_started(store, run, caplog):
+    Path("link.py").symlink_to("jobs/refunds.py")
+    as_file, as_module = run(runpy.run_path, "jobs/refunds.py"), run(runpy.run_module, "jobs.refunds")
+    assert not caplog.text
+    as_link, _ = (run(runpy.run_path, "link.py") for _ in range(2))
+    assert caplog.text.count("link.py is a link") == 1
+    run(runpy.run_path, "sales.py")("Monday")
+    for one in (as_file, as_module, as_link):
+        for invalidate in (functools.partial(one.invalidate, "Monday"), one.invalidate_all):
+            assert len({as_file("Monday"), as_module("Monday"), one("Monday")}) == 2 + (one is as_link)
+            invalidate()
+            assert names_in(store) == {"sales.load"}
+
+
+# ----------------------------------------------------------------------------------------------------------- namesakes
+
+
+def namesakes(first_store, second_store, **options):
+    @first_store.cached(ttl=600)
+    def read():
+        return ["user", next(numbers)]
+
+    first = read
+
+    @second_store.cached(ttl=600, **options)
+    def read():
+        return ["order", next(numbers)]
+
+    return first, read
+
+
+def test_the_second_function_of_a_name_is_not_cached(store, caplog):
+    for _ in range(2):
+        users, orders = namesakes(store, store)
+        assert orders() != orders()
+        assert users() == users()
+        assert (users()[0], orders()[0]) == ("user", "order")
+    assert caplog.text.count("rename it, or give it a `name`") == 1
+    orders.invalidate()
+    assert not names_in(store)
+
+
+@pytest.mark.parametrize("options", [{"name": "orders"}, {"database": 14}, {"serializer": "pickle"}, {}])
+def test_namesakes_with_separate_entries_are_both_cached(store, options):
+    users, orders = namesakes(store, store if options else Sandbox().store, **options)
+    assert users() == users() != orders() == orders()
+
+
+def test_a_reloaded_function_may_move_to_another_line(store, tmp_path, monkeypatch, caplog):
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr("builtins.store", store, raising=False)
+    source = "@store.cached(ttl=600)\ndef load():\n    return 1\n"
+    (tmp_path / "moving.py").write_text(source)
+    module = importlib.import_module("moving")
+    try:
+        (tmp_path / "moving.py").write_text("\n" + source)
+        importlib.reload(module).load()
+    finally:
+        del sys.modules["moving"]
+    assert (names_in(store), caplog.text) == ({"moving.load"}, "")
+
+
 # ------------------------------------------------------------------------------------------------------------ closures
 
 
@@ -87,7 +161,7 @@ class Tenant:
 
 
 def in_cell(store, value, name=None):
-    @store.cached(ttl=600, name=name)
+    @store.cached(ttl=600, name=name, timeout=HANG_S)
     def fetch():
         return [next(numbers), value is None]
 
@@ -149,10 +223,45 @@ def test_closures_with_equal_values_share_their_results(store, first, equal, oth
 
 
 def test_an_application_may_be_built_again_with_another_store(store):
-    for own in (store, Sandbox().store):
+    for own in (store, tenure.open("memory://"), tenure.open("memory://")):
         fetch = in_cell(own, own)
         assert fetch() == fetch() == in_cell(own, own.aio)()
     assert in_cell(own, store)() != fetch() != in_cell(own, None)()
+
+
+def is_cached(function):
+    return function() == function()
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_closures_compete_only_where_their_stores_may_have_the_same_data(tmp_path, shared):
+    for tenant, directory, expected in [
+        (1, "north", True),
+        (2, "south", True),
+        (3, "north", False),
+        (2, "south", True),
+    ]:
+        with tenure.open(tmp_path / directory, shared=shared, config=STABLE) as store:
+            assert is_cached(in_cell(store, tenant)) == expected
+
+
+def test_closures_compete_across_the_members_and_connections_of_a_group(tmp_path):
+    with LocalCluster(3, redis=True) as cluster, contextlib.ExitStack() as stack:
+        first, *others = cluster.stores.values()
+        others.append(stack.enter_context(tenure.connect(cluster.engines[1].redis_address, timeout=HANG_S)))
+        assert is_cached(in_cell(first, 1))
+        assert not any(is_cached(in_cell(store, 2)) for store in others)
+        assert is_cached(in_cell(stack.enter_context(tenure.open(tmp_path, config=STABLE)), 2))
+
+
+@pytest.mark.parametrize(
+    "make", [list, tuple, lambda items: {"rows": [list(items)]}, lambda items: "x" * 200 * len(items)]
+)
+def test_a_large_captured_value_is_compared_by_identity(store, monkeypatch, make):
+    monkeypatch.setattr(closures, "form_of", lambda _: pytest.fail("the value was read"))
+    rows, equal = (make(range(closures.MAX_ITEMS + 1)) for _ in range(2))
+    assert in_cell(store, rows)() == in_cell(store, rows)()
+    assert not is_cached(in_cell(store, equal))
 
 
 def test_a_closure_may_capture_what_cannot_be_examined(store):
@@ -214,12 +323,97 @@ def test_a_decorator_below_may_inject_an_argument(store, by_keyword):
     inner = (lambda user, db, page=1: next(numbers)) if by_keyword else (lambda db, user, page=1: next(numbers))
     orders = store.cached(ttl=600, name="orders")(inject(inner))
     result = orders(7)
-    assert result == orders(user=7) == orders(7, page=1)
-    assert len({result, orders(8), orders(7, page=2)}) == 3
+    assert result == orders(7, page=1)
+    assert (orders(user=7) == result) == by_keyword
+    assert len({result, orders(8), orders(7, page=2), orders(7, page=2)}) == 3
     orders.invalidate(user=7)
     assert orders(7) != result
     with pytest.raises(TypeError):
         orders.invalidate(customer=7)
+
+
+def test_a_call_that_omits_an_earlier_required_argument_is_not_cached(store, caplog):
+    def tickets(*, author, assignee):
+        return [author, assignee, next(numbers)]
+
+    with_defaults = functools.wraps(tickets)(lambda **given: tickets(**{"author": 0, "assignee": 0} | given))
+    find = store.cached(ttl=600, name="tickets")(with_defaults)
+    assert find(author=7) == find(author=7)
+    assert find(assignee=7)[:2] == [0, 7]
+    assert not is_cached(lambda: find(assignee=7))
+    assert caplog.text.count("it omits `author` and passes `assignee`") == 1
+    find.invalidate(assignee=7)
+    assert not names_in(store)
+
+
+@dataclasses.dataclass(frozen=True)
+class Table:
+    name: object
+
+
+class TenantTable(Table):
+    def __init__(self, tenant, name="invoices"):
+        super().__init__(name)
+        if tenant is not None:
+            self.tenant = tenant
+
+
+class SlottedTable(TenantTable):
+    __slots__ = ("tenant",)
+
+
+@dataclasses.dataclass(unsafe_hash=True)
+class InitTable:
+    tenant: dataclasses.InitVar[str]
+    name: str = "invoices"
+
+    def __post_init__(self, tenant):
+        self._tenant = tenant
+
+
+@dataclasses.dataclass
+class DerivedTable:
+    name: str
+
+    def __post_init__(self):
+        self.title = self.name.title()
+
+
+@dataclasses.dataclass
+class DeclaredTable:
+    tenant: dataclasses.InitVar[str]
+    name: str = dataclasses.field(init=False)
+
+    def __post_init__(self, tenant):
+        self.name = tenant
+
+
+@pytest.mark.parametrize("kind", [TenantTable, SlottedTable, InitTable])
+@pytest.mark.parametrize("wrap", [lambda one: one, lambda one: {"tables": [Table(one)]}], ids=["plain", "nested"])
+def test_a_dataclass_with_state_outside_its_fields_is_not_cached(store, caplog, kind, wrap):
+    rows = store.cached(ttl=600, name="rows")(function := lambda table: next(numbers))
+    assert len({rows(wrap(kind(tenant))) for tenant in ("north", "south", "north")}) == 3
+    assert not names_in(store)
+    assert caplog.text.count("Make them fields") == 1
+    [key] = Keys(function, "rows", "json").to_invalidate((wrap(kind("north")),), {})
+    Database(store._backend, 15).write(b"SET", key, b"0")  # as an earlier release does
+    rows.invalidate(wrap(kind("north")))
+    assert not names_in(store)
+
+
+@pytest.mark.parametrize("table", [DerivedTable("a"), DeclaredTable("a"), TenantTable(None), SlottedTable(None)])
+def test_a_dataclass_whose_fields_say_everything_is_cached(store, table):
+    rows = store.cached(ttl=600, name="rows")(lambda table: next(numbers))
+    assert is_cached(lambda: rows(table))
+    assert in_cell(store, table)() == in_cell(store, pickle.loads(pickle.dumps(table)))()
+
+
+@pytest.mark.parametrize("tenant", ["north", None])
+@pytest.mark.parametrize("wrap", [lambda one: one, lambda one: (Path(), one)], ids=["plain", "behind a path"])
+def test_a_captured_dataclass_with_state_outside_its_fields_is_compared_by_identity(store, tenant, wrap):
+    first = wrap(TenantTable(tenant))
+    assert in_cell(store, first)() == in_cell(store, first)()
+    assert not is_cached(in_cell(store, wrap(TenantTable("south"))))
 
 
 # ------------------------------------------------------------------------------------------------------------- methods

@@ -18,7 +18,7 @@ from tests.integration.cli import processes
 import tenure
 from tenure._api import problems
 from tenure._api.codec import locks
-from tenure._api.limits.credit import CLAIM
+from tenure._api.limits.credit import RESERVATION
 from tenure.cli import keys
 from tenure.cli.app import app
 
@@ -132,7 +132,7 @@ def test_keys_takes_the_prefix_literally_and_escapes_what_it_prints(cluster, run
 
 
 def test_locks(cluster, run):
-    cluster.leader._backend.send(locks.encode(locks.TAKE, CLAIM + b"of a rate limit", 1, 100_000), None)
+    cluster.leader._backend.send(locks.encode(locks.TAKE, RESERVATION + b"of a rate limit", 1, 100_000), None)
     begun, store = datetime.now(UTC) - timedelta(seconds=2), cluster.leader
     with store.lock("nightly", ttl=100) as lock, store.elected("chief", ttl=100) as role, store.lock(b"\0own"):
         rows = [json.loads(line) for line in run("locks", "--json").output.splitlines()]

@@ -1,6 +1,8 @@
 """What services see of expiries: behind a backlog, at `memory://`, and with absurd TTLs."""
 
-from dataclasses import dataclass
+import asyncio
+import threading
+from dataclasses import dataclass, make_dataclass
 
 import pytest
 import redis
@@ -10,7 +12,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure._api.settings import live
 from tenure._memory.state import State
-from tenure.errors import InvalidArgument
+from tenure.errors import InvalidArgument, Timeout
 
 
 @dataclass(frozen=True)
@@ -37,6 +39,29 @@ def test_settings_drop_an_expired_flag_whose_removal_is_not_reported(store, monk
     wait_until(lambda: site.maintenance)
     store.expire("site/maintenance", ex=0.3)
     wait_until(lambda: not site.maintenance)
+
+
+def test_settings_ask_for_all_ttls_at_once_and_take_changes_meanwhile(connect, monkeypatch):
+    store, names = connect(), [f"flag{number}" for number in range(50)]
+    asked, may_answer, query = [], threading.Event(), store._backend.query_async
+
+    async def slow_for_ttls(command, timeout_s):
+        if command[0] == b"PTTL":
+            asked.append(command[1])
+            while not may_answer.is_set():  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+            if len(asked) == len(names):
+                raise Timeout("all of the first requests fail")
+        return await query(command, timeout_s)
+
+    monkeypatch.setattr(store._backend, "query_async", slow_for_ttls)
+    store.set_many({f"flags/{name}": b"true" for name in names})
+    flags = store.settings("flags/", make_dataclass("Flags", [(name, bool, False) for name in names]))
+    wait_until(lambda: len(asked) == len(names))
+    connect().set("flags/flag7", b"false")
+    wait_until(lambda: not flags.flag7)
+    may_answer.set()
+    wait_until(lambda: asked.count(b"flags/flag8") > 1, "a failed request is repeated")
 
 
 def test_a_watch_of_redis_notices_a_swap_of_keys_that_were_written_together(tmp_path):

@@ -25,7 +25,7 @@ from tenure._api.limits import credit as limit_credit
 from tenure._api.limits import limiter as limits
 from tenure._api.limits import sender as limit_sender
 from tenure._api.limits import windows as limit_windows
-from tenure._api.limits.credit import ALL_UNITS, CLAIM, MAX_UNITS, Grant
+from tenure._api.limits.credit import ALL_UNITS, MAX_UNITS, RESERVATION, Grant
 from tenure._api.limits.limiter import Limiter
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -48,8 +48,8 @@ def with_credit(store):
     return store
 
 
-def claims_in(store):
-    return [name for name, *_ in store._backend.query([b"TENURE.LOCKS"], None) if name.startswith(CLAIM)]
+def reservations_in(store):
+    return [name for name, *_ in store._backend.query([b"TENURE.LOCKS"], None) if name.startswith(RESERVATION)]
 
 
 def writes_of(store, counter=COUNTER):
@@ -141,7 +141,7 @@ def test_credit_is_shared_equally_and_released(connect, monkeypatch):
         store.close()
     wait_until(lambda: units_of(stores[0]) >= MAX_UNITS * 3 // 4, "the last one has about a tenth of a limit")
     monkeypatch.setattr(limit_credit, "IDLE_S", 0.1)
-    wait_until(lambda: not claims_in(stores[0]), "the idle process releases its credit")
+    wait_until(lambda: not reservations_in(stores[0]), "the idle process releases its credit")
     assert units_of(stores[0]) == 0
 
 
@@ -151,8 +151,8 @@ def test_credit_is_renewed_and_is_not_used_once_it_is_lost(connect, monkeypatch)
     credit = with_credit(store := connect())._limiter._credit
     until = (grant := credit.grants[-1]).until
     wait_until(lambda: grant.until > until, "it is renewed")
-    claim = credit._claims[-1]
-    store._backend.send(codec.locks.encode(codec.locks.GIVE_BACK, claim.name, claim.holder), None)
+    reservation = credit._reservations[-1]
+    store._backend.send(codec.locks.encode(codec.locks.GIVE_BACK, reservation.name, reservation.holder), None)
     wait_until(lambda: grant.units == 0 and units_of(store), "it is replaced by new credit")
 
 

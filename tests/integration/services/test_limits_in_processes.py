@@ -6,7 +6,7 @@ import pytest
 from tests.harness.speed import fast_enough
 from tests.harness.waiting import HANG_S
 
-from tenure._api.limits.credit import CLAIM
+from tenure._api.limits.credit import RESERVATION
 
 from .programs import run_program
 
@@ -109,7 +109,9 @@ def test_the_last_counts_are_sent_at_exit_and_the_credit_is_released(cluster, ad
     """
     assert printed_by(addresses, body) == 77
     assert cluster.leader["tenure:limit:3600000:k"] == b"77"
-    assert [name for name, *_ in cluster.leader._backend.query([b"TENURE.LOCKS"], None) if name.startswith(CLAIM)] == []
+    assert [
+        name for name, *_ in cluster.leader._backend.query([b"TENURE.LOCKS"], None) if name.startswith(RESERVATION)
+    ] == []
 
 
 @pytest.mark.parametrize(("limit", "cost"), [(10_000, 900), (3, 1)])

@@ -17,7 +17,7 @@ from tests.integration.sharing.workers import Worker
 
 import tenure
 from tenure._api.codec import locks
-from tenure._api.locks import claims, faces, renewals
+from tenure._api.locks import acquisitions, faces, renewals
 from tenure._api.repetitions import as_repetition
 from tenure._api.services import calls
 from tenure._process import clock
@@ -117,10 +117,10 @@ def test_an_expiry_dismisses_only_the_waiters_of_its_process_that_ask_again(tmp_
             answers.append(pool.submit(send, request, HANG_S))
             wait_until(lambda: store.engine.status().counters["waiting"] == len(answers))
         send(locks.encode(locks.KEEP, b"till", 1, 1), HANG_S)
-        assert answers[0].result() == claims.DISMISSED
+        assert answers[0].result() == acquisitions.DISMISSED
         assert locks.decode(answers[1].result())
         if is_repeated:
-            assert send(own, HANG_S) == claims.DISMISSED
+            assert send(own, HANG_S) == acquisitions.DISMISSED
         send(locks.encode(locks.GIVE_BACK, b"till", 3), HANG_S)
         assert locks.decode(answers[2].result())
 
@@ -131,14 +131,14 @@ def test_a_wait_that_a_new_leader_has_begun_anew_ends_with_lock_held(store, is_a
         if locks.kind_of(request) != locks.TAKE or first:
             return request
         first.append(request)
-        claim = next(one for one in own_claims() if one.holder != int(held.holder, 16))
-        return claim.request(locks.TAKE, locks.FOR_EVER_MS)
+        acquisition = next(one for one in own_acquisitions() if one.holder != int(held.holder, 16))
+        return acquisition.request(locks.TAKE, locks.FOR_EVER_MS)
 
-    def own_claims():
-        return [one for one in dict(renewals.renewals().claims) if one.terms.backend is store._backend]
+    def own_acquisitions():
+        return [one for one in dict(renewals.renewals().acquisitions) if one.terms.backend is store._backend]
 
     first = []
-    wait_until(lambda: not own_claims(), "earlier tests have released their locks")
+    wait_until(lambda: not own_acquisitions(), "earlier tests have released their locks")
     with store.lock("till", ttl=ENDLESS_S) as held, ThreadPoolExecutor(1) as pool, changed_requests(store, begin_anew):
         error = pool.submit(hold, store, is_async, bool, timeout=0.6).exception(HANG_S)
     assert type(error) is LockHeld
@@ -152,9 +152,9 @@ def test_the_time_of_waiting_is_not_taken_from_the_ttl(store, is_async, monkeypa
         return request
 
     waited = [0]
-    monkeypatch.setattr(claims, "now_s", lambda: clock.now_s() + waited[0])
+    monkeypatch.setattr(acquisitions, "now_s", lambda: clock.now_s() + waited[0])
     with changed_requests(store, wait_long):
-        left_s = hold(store, is_async, lambda lock: lock.lost.claim.until - claims.now_s(), ttl=3600)
+        left_s = hold(store, is_async, lambda lock: lock.lost.acquisition.until - acquisitions.now_s(), ttl=3600)
     assert 2800 - HANG_S < left_s <= 2800
 
 
@@ -174,10 +174,10 @@ def test_a_kept_answer_is_not_taken_for_a_renewal(store, is_async, monkeypatch):
         return request
 
     def holder_in(request):
-        return next(one.holder for one in dict(renewals.renewals().claims) if one.request(locks.KEEP) == request)
+        return next(one.holder for one in dict(renewals.renewals().acquisitions) if one.request(locks.KEEP) == request)
 
     waited, tokens, send = [0], [], store._backend.send
-    monkeypatch.setattr(claims, "now_s", lambda: clock.now_s() + waited[0])
+    monkeypatch.setattr(acquisitions, "now_s", lambda: clock.now_s() + waited[0])
     with changed_requests(store, fail_over):
         assert hold(store, is_async, lambda lock: lock.token, ttl=3600) > tokens[0]
 
@@ -191,8 +191,8 @@ def test_a_wait_ends_with_lock_held_although_the_group_is_too_slow_for_one_more_
         return request
 
     waited = [0]
-    monkeypatch.setattr(claims, "now_s", lambda: clock.now_s() + waited[0])
-    monkeypatch.setattr(claims, "GRACE_S", HANG_S + 100)
+    monkeypatch.setattr(acquisitions, "now_s", lambda: clock.now_s() + waited[0])
+    monkeypatch.setattr(acquisitions, "GRACE_S", HANG_S + 100)
     with store.lock("till", ttl=ENDLESS_S), ThreadPoolExecutor(1) as pool, changed_requests(store, answer_late):
         error = pool.submit(hold, store, is_async, bool, timeout=100).exception(HANG_S)
     assert type(error) is LockHeld
@@ -261,8 +261,8 @@ def test_a_request_that_arrives_after_its_store_has_closed_takes_no_lock(cluster
 def test_a_lock_that_is_taken_without_a_free_descriptor_is_renewed_later(addresses):
     program = """
         import contextlib, logging, resource
-        from tenure._api.locks import claims, renewals
-        claims.RENEWALS, records = 6000, []
+        from tenure._api.locks import acquisitions, renewals
+        acquisitions.RENEWALS, records = 6000, []
         logging.getLogger("tenure.background").addFilter(records.append)
         store.get("the connection is open"), renewals.renewals()
         resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
@@ -271,12 +271,12 @@ def test_a_lock_that_is_taken_without_a_free_descriptor_is_renewed_later(address
             while True:
                 files.append(os.dup(0))
         with store.lock("till", ttl=600) as lock:
-            until = lock.lost.claim.until
+            until = lock.lost.acquisition.until
             while not records:
                 time.sleep(0.01)
             for one in files:
                 os.close(one)
-            while lock.lost.claim.until == until:
+            while lock.lost.acquisition.until == until:
                 time.sleep(0.01)
         print(records[0].getMessage())
     """

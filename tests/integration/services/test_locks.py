@@ -18,7 +18,7 @@ from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 
 import tenure
 from tenure._api import problems
-from tenure._api.locks import claims
+from tenure._api.locks import acquisitions
 from tenure._api.locks.renewals import renewals
 from tenure._process import clock
 from tenure._process.background import background
@@ -120,11 +120,13 @@ def test_an_outage_is_not_a_held_lock_and_ends_the_wait_in_time(tmp_path, shared
 
 def test_a_lock_that_was_entered_without_with_outlives_its_object(tmp_path):
     async def look_at_all_locks():
-        own = [claim for claim in dict(renewals().claims) if claim.terms.backend is store._backend]
+        own = [
+            acquisition for acquisition in dict(renewals().acquisitions) if acquisition.terms.backend is store._backend
+        ]
         assert len(own) == 3
         renewals()._look()
         # Not all steps: the release of an earlier test's lock is repeated for a TTL if its group has gone.
-        await asyncio.gather(*(step for claim, step in renewals()._busy.items() if claim in own))
+        await asyncio.gather(*(step for acquisition, step in renewals()._busy.items() if acquisition in own))
 
     with tenure.open(tmp_path, config=STABLE) as store, contextlib.ExitStack() as stack:
         store.lock("acquired", ttl=HOUR).acquire()
@@ -160,11 +162,11 @@ def test_a_blocking_wait_for_the_lock_of_another_task_raises(store):
 def test_a_lock_is_renewed_while_its_event_loop_is_blocked(connect, monkeypatch):
     async def hold(store):
         async with store.lock("stock", ttl=HANG_S) as lock:
-            until = lock.lost.claim.until
-            wait_until(lambda: lock.lost.claim.until > until, "it is renewed")
+            until = lock.lost.acquisition.until
+            wait_until(lambda: lock.lost.acquisition.until > until, "it is renewed")
             return lock.lost.is_set()
 
-    monkeypatch.setattr(claims, "RENEWALS", int(HANG_S))  # about one a second
+    monkeypatch.setattr(acquisitions, "RENEWALS", int(HANG_S))  # about one a second
     assert not asyncio.run(hold(connect().aio))
 
 
@@ -173,7 +175,7 @@ def test_a_loss_is_reported_although_the_holder_never_looked(tmp_path, caplog, m
         lock = store.lock("stock", ttl=HOUR, timeout=0)
         lost = lock.lost
         with monkeypatch.context() as suspended, lock:
-            suspended.setattr(claims, "now_s", lambda: clock.now_s() + 3600)
+            suspended.setattr(acquisitions, "now_s", lambda: clock.now_s() + 3600)
         assert lost.is_set()
         assert "the lock 'stock' was lost while its block ran" in caplog.text
         wait_until(lambda: kinds(store, b"stock") == ["lock_lost"], "the notice")
@@ -186,8 +188,8 @@ def test_a_leader_that_knows_no_notes_still_grants_the_lock(store, monkeypatch):
     """One of release 3757888 takes any note for malformed, as this one does a note that is too long."""
     from tenure._api import codec_python
 
-    monkeypatch.setattr(claims, "locks", codec_python.locks)
-    monkeypatch.setattr(claims, "own_note", lambda: bytes(2000))
+    monkeypatch.setattr(acquisitions, "locks", codec_python.locks)
+    monkeypatch.setattr(acquisitions, "own_note", lambda: bytes(2000))
     with store.lock("export", timeout=0) as lock:
         assert lock.owner() == tenure.LockOwner(lock.token, None, None, None)
 

@@ -21,8 +21,8 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure._api.codec import locks
 from tenure._api.holders import holders_command
-from tenure._api.locks import admission, entering, lines, revocation
-from tenure._api.locks.claims import DISMISSED, SEMAPHORE
+from tenure._api.locks import admission, entering, revocation, waitlists
+from tenure._api.locks.acquisitions import DISMISSED, SEMAPHORE
 from tenure._api.repetitions import as_repetition
 from tenure._dev.redis_driver import RedisDriver
 from tenure._process.background import background
@@ -40,8 +40,8 @@ def sandbox():
 
 @pytest.fixture
 def patient_queue(monkeypatch):
-    monkeypatch.setattr(lines, "QUEUE_TTL_S", LONG_S)
-    monkeypatch.setattr(lines, "TRYING_S", LONG_S)
+    monkeypatch.setattr(waitlists, "QUEUE_TTL_S", LONG_S)
+    monkeypatch.setattr(waitlists, "TRYING_S", LONG_S)
 
 
 def has_waiters(semaphore):
@@ -119,8 +119,8 @@ def test_waiters_of_two_processes_enter_in_order_of_arrival(cluster):
             order.append(number)
 
     def has_queued(count):
-        lines_of = [lines.line_of(store.semaphore("alternating", 1)._terms) for store in stores]
-        parties = [party for line in lines_of for party in set(line._queued)]
+        waitlists_of = [waitlists.waitlist_of(store.semaphore("alternating", 1)._terms) for store in stores]
+        parties = [party for waitlist in waitlists_of for party in set(waitlist._queued)]
         if sum(len(party.waiters) for party in parties) != count:
             return False
         return has_waiters(gate) and stores[0].engine._core.gauges()["waiting"] == len(parties) - 1
@@ -142,14 +142,14 @@ def test_waiters_of_two_processes_enter_in_order_of_arrival(cluster):
 def test_vacancies_are_filled_together_and_waiters_take_no_permit(sandbox, monkeypatch):
     semaphore = sandbox.store.semaphore("together", 20, ttl=LONG_S)
     held, waiting = [semaphore.acquire() for _ in range(20)], sandbox.store.aio.semaphore("together", 20, ttl=LONG_S)
-    line = lines.line_of(semaphore._terms)
+    waitlist = waitlists.waitlist_of(semaphore._terms)
     calls = record_calls(monkeypatch, sandbox.store._backend)
 
     async def main():
         with stopped_background():  # so that all arrive together
             tasks = [asyncio.create_task(waiting.acquire()) for _ in range(50)]
             await asyncio.sleep(0)
-        await asyncio.to_thread(wait_until, lambda: len(line._in_queue) == 50 and has_waiters(semaphore))
+        await asyncio.to_thread(wait_until, lambda: len(waitlist._in_queue) == 50 and has_waiters(semaphore))
         assert calls.count(locks.TAKE) == 1  # for the queue
         with stopped_background():
             for permit in held:
@@ -175,7 +175,7 @@ def stopped_background():
 
 
 def test_waiters_whose_loop_hangs_are_passed_over_and_enter_later(sandbox, monkeypatch):
-    monkeypatch.setattr(lines, "QUEUE_TTL_S", 0.2)
+    monkeypatch.setattr(waitlists, "QUEUE_TTL_S", 0.2)
     semaphore = sandbox.store.semaphore("hanging", 1, ttl=LONG_S)
 
     async def work():
@@ -185,19 +185,46 @@ def test_waiters_whose_loop_hangs_are_passed_over_and_enter_later(sandbox, monke
     async def main():
         first = semaphore.acquire()
         tasks = [asyncio.create_task(work()) for _ in range(20)]
-        await asyncio.to_thread(wait_until, lambda: len(lines.line_of(semaphore._terms)._in_queue) == len(tasks))
+        await asyncio.to_thread(
+            wait_until, lambda: len(waitlists.waitlist_of(semaphore._terms)._in_queue) == len(tasks)
+        )
         first.release()
         with ThreadPoolExecutor(1) as pool:
             other = pool.submit(semaphore.acquire, timeout=HANG_S).result()  # blocks the loop
         other.release()
-        assert sum(one.outcome is not None for one in lines.line_of(semaphore._terms).waiting_tasks) <= 1
+        assert sum(one.outcome is not None for one in waitlists.waitlist_of(semaphore._terms).waiting_tasks) <= 1
         assert min(await asyncio.gather(*tasks)) > other.token
 
     asyncio.run(main())
 
 
+@pytest.mark.usefixtures("patient_queue")
+def test_a_waiter_that_is_cancelled_as_it_is_admitted_sends_no_other_back(sandbox):
+    semaphore = sandbox.store.semaphore("cancelled", 1, ttl=LONG_S)
+
+    async def main():
+        first, waitlist = semaphore.acquire(), waitlists.waitlist_of(semaphore._terms)
+        tasks = [asyncio.create_task(sandbox.store.aio.semaphore("cancelled", 1, ttl=LONG_S).acquire()) for _ in "abc"]
+        await asyncio.to_thread(wait_until, lambda: len(waitlist._in_queue) == len(tasks))
+        admitted, _, last = sorted(waitlist.waiting, key=lambda one: one.number)
+        first.release()
+        wait_until(admitted.is_answered)  # blocks the loop
+        tasks[0].cancel()
+        second = await tasks[1]
+
+        async def end_its_time():
+            waitlist._pass_over([admitted])
+
+        await background().run_async(end_its_time)
+        assert not last.is_answered()
+        await second.release()
+        await (await tasks[2]).release()
+
+    asyncio.run(main())
+
+
 def test_the_tasks_of_a_loop_that_is_always_slow_enter_too(sandbox, monkeypatch):
-    monkeypatch.setattr(lines, "QUEUE_TTL_S", 0.02)
+    monkeypatch.setattr(waitlists, "QUEUE_TTL_S", 0.02)
     monkeypatch.setattr(entering, "MAX_TRYING", 0)
 
     async def main():
@@ -211,7 +238,7 @@ def test_the_tasks_of_a_loop_that_is_always_slow_enter_too(sandbox, monkeypatch)
 
 
 def test_an_outage_ends_every_wait_with_an_error_of_its_own(sandbox, monkeypatch):
-    monkeypatch.setattr(lines, "QUEUE_TTL_S", 0.2)  # in the outage, a party cannot release the queue
+    monkeypatch.setattr(waitlists, "QUEUE_TTL_S", 0.2)  # in the outage, a party cannot release the queue
     semaphore = sandbox.store.aio.semaphore("outage", 1, ttl=LONG_S, timeout=HANG_S)
 
     async def main():

@@ -16,7 +16,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import OPEN
 
 import tenure
-from tenure._api.locks import claims
+from tenure._api.locks import acquisitions
 from tenure._shared import attachment, socket_backend
 from tenure.errors import Timeout
 
@@ -61,7 +61,7 @@ def is_closed(connection):
 
 @pytest.mark.parametrize("limited", [True, False])
 def test_many_waiting_calls_starve_neither_other_processes_nor_the_log(worker, directory, monkeypatch, limited):
-    monkeypatch.setattr(claims, "GRACE_S", HANG_S)
+    monkeypatch.setattr(acquisitions, "GRACE_S", HANG_S)
     holder, other = worker(), worker()
     holder.do(f"store = tenure.open(directory, shared=True, {SMALL_FILES})")
     if limited:

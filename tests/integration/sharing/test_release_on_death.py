@@ -70,7 +70,7 @@ def test_the_request_is_sent_again_after_a_takeover(holder, store, victim):
     await_release(store)
 
 
-def test_a_claim_that_has_ended_is_withdrawn(victim):
+def test_an_acquisition_that_has_ended_is_withdrawn(victim):
     victim.do(LENGTHEN)
     victim.do(TAKE)
     assert victim.do("len(store._backend.link()._releases)") == 1

@@ -324,8 +324,8 @@ def test_revoke(store, plain, take):
         assert [operator.revoke(held.token + step) for step in (1, 0, 0)] == [False, True, True]
         with pytest.raises(tenure.errors.LockHeld), getattr(store, take)(*arguments, timeout=0):
             pass
-        claim = held._claim if take == "semaphore" else held._latest()
-        claim.renew_at = 0  # its next renewal is due
+        acquisition = held._acquisition if take == "semaphore" else held._latest()
+        acquisition.renew_at = 0  # its next renewal is due
         renewals().look_soon()
         assert held.lost.wait(HANG_S)
     assert not operator.revoke(held.token)

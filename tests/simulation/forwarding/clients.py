@@ -15,7 +15,7 @@ from tenure._wire.varints import decode_varint
 
 OK, UNKNOWN = 0, 101
 LARGE = b"." * (1 << 20)
-LINES = 6
+LANES = 6
 FORWARD = 1
 FORWARD_HEAD = struct.Struct("<24xQBQ")  # the term, and the language and session of a numbered request
 EVENT = re.compile(rb"event:\d+;")
@@ -67,7 +67,7 @@ class Call:
 
 
 @dataclass
-class Line:
+class Lane:
     """A connection whose commands all concern its own list, so that the list shows their order."""
 
     number: int
@@ -76,7 +76,7 @@ class Line:
 
     @property
     def key(self) -> bytes:
-        return b"line:%d" % self.number
+        return b"lane:%d" % self.number
 
 
 class Clients:
@@ -86,23 +86,23 @@ class Clients:
         self.numbers = itertools.count(1)
         self.calls: list[Call] = []
         self.open: dict[tuple[int, int], Call] = {}
-        self.lines: list[Line] = []
-        self.current = [self.new_line() for _ in range(LINES)]
+        self.lanes: list[Lane] = []
+        self.current = [self.new_lane() for _ in range(LANES)]
         self.events: dict[bytes, int] = {}  # when each was committed
         self.cancelled: defaultdict[int, set[bytes]] = defaultdict(set)  # the takers that each host knows to have left
         self.sends_large = self.random.random() < 0.1
         world.on_entry, world.on_commit, world.on_restart = self.check_entry, self.note_commit, self.lose_clients
         world.on_frame = self.check_frame
 
-    def new_line(self) -> Line:
-        self.lines.append(Line(len(self.lines) + 1, self.random.choice(IDS)))
-        return self.lines[-1]
+    def new_lane(self) -> Lane:
+        self.lanes.append(Lane(len(self.lanes) + 1, self.random.choice(IDS)))
+        return self.lanes[-1]
 
     def lose_clients(self, host: int) -> None:
         for call in [call for call in self.open.values() if call.host == host]:
             call.has_left, call.code = True, UNKNOWN
             del self.open[host, call.handle]
-        self.current = [self.new_line() if line.host == host else line for line in self.current]
+        self.current = [self.new_lane() if lane.host == host else lane for lane in self.current]
 
     def note_commit(self, entry: bytes) -> None:
         for name in EVENT.findall(entry):
@@ -110,12 +110,12 @@ class Clients:
 
     # -------------------------------------------------------------------------------------------------------- sending
 
-    def send(self, kind, name, host, *arguments, line=0, timeout_ms=None, request=None) -> Call:
+    def send(self, kind, name, host, *arguments, lane=0, timeout_ms=None, request=None) -> Call:
         world = self.world
         call = Call(kind, name, host, world.now_ms, world.known_term[host], timeout_ms)
         if request is None:
             arguments = tuple(one if isinstance(one, bytes) else str(one).encode() for one in arguments)
-            call.handle = world.hosts[host].submit_command(arguments, line or len(self.calls) % 500 + 500)
+            call.handle = world.hosts[host].submit_command(arguments, lane or len(self.calls) % 500 + 500)
         else:
             call.handle = world.hosts[host].submit_request(request)
         self.calls.append(call)
@@ -125,20 +125,20 @@ class Clients:
     def padding(self) -> bytes:
         return LARGE if self.sends_large and self.random.random() < 0.03 else b""
 
-    def send_in_line(self) -> None:
-        line = self.random.choice(self.current)
-        if line.number % 2 and line.calls and line.calls[-1].code is None:
+    def send_in_lane(self) -> None:
+        lane = self.random.choice(self.current)
+        if lane.number % 2 and lane.calls and lane.calls[-1].code is None:
             return  # every other connection waits for each answer
-        for call in line.calls:
+        for call in lane.calls:
             call.is_followed |= call.code is None
         kind = self.random.choice(("push", "move", "move", "length"))
         name = b"own:%d;" % next(self.numbers) + self.padding()
         arguments = {
-            "push": ("RPUSH", line.key, name),
-            "move": ("LMOVE", "tokens", line.key, "LEFT", "RIGHT"),  # changes nothing unless there is a token
-            "length": ("LLEN", line.key),
+            "push": ("RPUSH", lane.key, name),
+            "move": ("LMOVE", "tokens", lane.key, "LEFT", "RIGHT"),  # changes nothing unless there is a token
+            "length": ("LLEN", lane.key),
         }[kind]
-        line.calls.append(self.send(kind, name, line.host, *arguments, line=line.number))
+        lane.calls.append(self.send(kind, name, lane.host, *arguments, lane=lane.number))
 
     def produce(self) -> None:
         host, number = self.random.choice(IDS), next(self.numbers)
@@ -211,7 +211,7 @@ class Clients:
         self.ask("XGROUP", "CREATE", "idle", "block", "$", "MKSTREAM")
         if self.sends_large:
             self.ask("SET", "counts", LARGE)  # a large key whose commands have short answers
-        actions = {self.send_in_line: 10, self.produce: 3, self.block: 1.5, self.leave: 0.7}
+        actions = {self.send_in_lane: 10, self.produce: 3, self.block: 1.5, self.leave: 0.7}
         for _ in range(storms):
             began_ms = self.world.now_ms
             for _ in range(STORM_STEPS):
@@ -255,16 +255,16 @@ class Clients:
 
     def check_outcomes(self) -> None:
         calls = list(self.calls)
-        lists = {line.number: self.ask("LRANGE", line.key, 0, -1) for line in self.lines}
-        for line in self.lines:
-            check_order(line.calls, lists[line.number])
+        lists = {lane.number: self.ask("LRANGE", lane.key, 0, -1) for lane in self.lanes}
+        for lane in self.lanes:
+            check_order(lane.calls, lists[lane.number])
         taken = {call: self.ask("LRANGE", call.name, 0, -1) for call in calls if call.kind == "worker"}
         events = [fields[1] for _, fields in self.ask("XRANGE", "events", "-", "+")]
         stored = Counter(re.findall(rb"count:\d+;", self.ask("GET", "counts") or b""))
         rest = (self.ask("LRANGE", "tokens", 0, -1), self.ask("LRANGE", "jobs", 0, -1), events)
         stored.update(itertools.chain(*lists.values(), *taken.values(), *rest))
-        large_takers = {line.number for line in self.lines if any(len(one) > len(LARGE) for one in lists[line.number])}
-        may_be_large = {call for line in self.lines if line.number in large_takers for call in line.calls}
+        large_takers = {lane.number for lane in self.lanes if any(len(one) > len(LARGE) for one in lists[lane.number])}
+        may_be_large = {call for lane in self.lanes if lane.number in large_takers for call in lane.calls}
         for call in calls:
             if call.kind in {"push", "token", "job", "event", "count"}:
                 allowed = {OK: {1}, UNKNOWN: {0, 1}}.get(call.code, {0})

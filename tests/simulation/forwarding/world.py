@@ -174,6 +174,7 @@ class World:
         faults = {
             "resets": (10, lambda: self.reset(*self.pair())),
             "full queues": (2, lambda: self.fill_queue(*self.pair())),
+            "cancellations": (3, lambda: leader.cancel_copies(self.random.choice(IDS))),
             "elections": (2, self.elect),
             "restarts": (0.5, lambda: self.restart(self.random.choice(IDS))),
             "lost leases": (3, lambda: leader.set_lease(False)),

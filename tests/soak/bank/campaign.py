@@ -1,6 +1,7 @@
-"""The bank on three processes, through kills, broken connections, snapshots and a rolling upgrade that adds a command.
+"""The bank on three processes, through power cuts, broken connections, snapshots and a rolling upgrade.
 
-Every member makes transfers and reads sums all the time. The faults follow the count of transfers, not the clock.
+The upgrade adds a command and declares an exception. Every member makes transfers, of which some raise, and reads sums
+all the time. The faults follow the count of transfers, not the clock.
 """
 
 from __future__ import annotations
@@ -18,11 +19,12 @@ from pathlib import Path
 
 from tests.harness.network import Network
 from tests.harness.ports import free_addresses
+from tests.harness.process_cluster import POWER_LOSS
 from tests.harness.processes import PACKAGES, Process
 from tests.harness.timing import FAILOVER, settings_of
 from tests.harness.tree import ROOT
 from tests.harness.waiting import wait_until
-from tests.soak.bank.member import ACCOUNTS, OPENING_CENTS, order_of
+from tests.soak.bank.member import ACCOUNTS, OPENING_CENTS, error_of, order_of
 
 IDS = (1, 2, 3)
 CONFIG = dataclasses.replace(FAILOVER, snapshot_every=300, tells_address=False)
@@ -31,7 +33,9 @@ CONFIG = dataclasses.replace(FAILOVER, snapshot_every=300, tells_address=False)
 class Campaign(contextlib.AbstractContextManager):
     """`events` has the members' outcomes by kind, each with its member's id in front."""
 
-    def __init__(self, folder: Path, *, seed: int, deduplicates: bool = True) -> None:
+    def __init__(self, folder: Path, *, seed: int, deduplicates: bool = True, former: Path = PACKAGES) -> None:
+        """`former` has the tenure of the members that are not upgraded yet."""
+        self.former = former
         self.folder, self.chance, self.deduplicates = folder, random.Random(seed), deduplicates
         self.addresses, self.network = free_addresses(IDS), Network()
         self.members: dict[int, Process] = {}
@@ -52,9 +56,11 @@ class Campaign(contextlib.AbstractContextManager):
         given = {"id": id, "name": next(self._starts), "directory": str(self.folder / str(id)), "events": str(events)}
         given |= {"members": self.network.seen_from(id, self.addresses), "config": settings_of(CONFIG)}
         given |= {"is_upgraded": id in self.upgraded, "deduplicates": self.deduplicates}
+        packages = PACKAGES if id in self.upgraded else self.former
         self.members[id] = Process(
             [sys.executable, "-m", "tests.soak.bank.member", json.dumps(given)], log=self.folder / f"log-{id}",
-            env={"PYTHONPATH": f"{PACKAGES}:{ROOT}"}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+            env={"PYTHONPATH": f"{packages}:{ROOT}"} | POWER_LOSS, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+            text=True,
         )  # fmt: skip
 
     def done(self, *ids: int) -> int:
@@ -93,6 +99,16 @@ class Campaign(contextlib.AbstractContextManager):
 
     def kill_leader(self) -> None:
         self.kill(self.leader())
+
+    def cut_power(self) -> None:
+        """All members lose what they have not synced, perhaps behind commands that raise."""
+        for member in self.members.values():
+            member.kill()
+        for id in IDS:
+            self.members[id].end()
+            self.start(id)
+        for id in IDS:
+            self.advance(10, id)
 
     def leave_behind(self) -> None:
         """The member returns after its leader has compacted the log."""
@@ -153,6 +169,9 @@ class Campaign(contextlib.AbstractContextManager):
         yield from (
             f"{ticket} was refused and ran" for _, ticket in events["declined"] + events["refused"] if runs[ticket]
         )
+        yield from (f"{ticket} has raised and counts" for ticket in runs if error_of(ticket))
+        for kind, errors in (("declared", (KeyError,)), ("rolled back", (KeyError, ZeroDivisionError))):
+            yield from (f"{ticket} ended as {kind}" for _, ticket in events[kind] if error_of(ticket) not in errors)
         balances = dict.fromkeys(ACCOUNTS, OPENING_CENTS)
         for payer, payee, cents in map(order_of, runs):
             balances[payer] -= cents

@@ -13,8 +13,9 @@ from collections import Counter
 
 from tests.harness.tree import ROOT
 
+from tenure._dev import file_faults
 from tenure.config import Config
-from tenure.errors import Closed, CommandUnavailable, OutcomeUnknown, Refused
+from tenure.errors import Closed, CommandFailed, CommandUnavailable, OutcomeUnknown, Refused
 from tenure.replicated import Replicated, command
 from tenure.replicated._answers import AnswerTable
 
@@ -26,12 +27,19 @@ sys.path.pop()
 ACCOUNTS = "abcdefgh"
 OPENING_CENTS = 1000
 CALLERS = 6
+RAISING_SHARE = 0.05
 
 
 def order_of(ticket: str) -> tuple[str, str, int]:
     """The transfer that a ticket stands for."""
     chance = random.Random(ticket)
     return *chance.sample(ACCOUNTS, 2), chance.randrange(1, 300)
+
+
+def error_of(ticket: str) -> type[Exception] | None:
+    """What the transfer raises: a `KeyError` before its first change, or a `ZeroDivisionError` after it."""
+    chance = random.Random(f"error {ticket}")
+    return chance.choice([KeyError, ZeroDivisionError]) if chance.random() < RAISING_SHARE else None
 
 
 class Audited(Bank):
@@ -43,8 +51,13 @@ class Audited(Bank):
         self.transfers = 0
 
     @command
-    def order(self, ticket: str, payer: str, payee: str, cents: int) -> int:
+    def order(self, ticket: str, payer: str, payee: str, cents: int, error: type[Exception] | None) -> int:
+        if error is KeyError:
+            raise KeyError(ticket)
         self.transfer(payer, payee, cents)
+        if error is not None:
+            self.balances[payer] = 0
+            raise error(ticket)
         self.runs[ticket] += 1
         self.transfers += 1
         return self.transfers
@@ -64,6 +77,10 @@ class Upgraded(Audited):
 
 
 def main(given: dict) -> None:
+    if faults := os.environ.get("TENURE_STORAGE_FAULTS"):
+        file_faults.configure(faults)
+    if given["is_upgraded"]:  # release 3dd9f532 does not know the argument
+        command(raises=KeyError)(Audited.order)
     if not given["deduplicates"]:
         AnswerTable.find = lambda *_: None
     events = os.open(given["events"], os.O_WRONLY | os.O_APPEND | os.O_CREAT)
@@ -75,8 +92,10 @@ def main(given: dict) -> None:
     def transfer(ticket: str) -> None:
         note("sent", ticket)
         try:
-            number = bank.call(Audited.order, ticket, *order_of(ticket))
+            number = bank.call(Audited.order, ticket, *order_of(ticket), error_of(ticket))
             note("done", ticket, number, time.monotonic_ns())
+        except (KeyError, CommandFailed) as error:
+            note("declared" if error.args == (ticket,) else "rolled back", ticket)
         except Refused as error:
             note("declined" if isinstance(error, Declined) else "refused", ticket)
         except OutcomeUnknown:

@@ -31,6 +31,8 @@ PAUSE_S = 0.01
 class BrokenConnections(Campaign):
     """`former` has the packages of members that run another build. Those serve only the job queue."""
 
+    config = SLOW_FAILOVER
+
     def __init__(
         self, folder: Path, seed: int, *, former: Mapping[int, Path] | None = None, lifetime_s: int = LIFETIME_S
     ) -> None:
@@ -42,7 +44,7 @@ class BrokenConnections(Campaign):
         self.interrupted: set[str] = set()  # the lists of workers whose last command has no answer
 
     def start(self) -> None:
-        cluster = ProcessCluster(self.folder, config=SLOW_FAILOVER, network="proxy", lifetime_s=self.lifetime_s)
+        cluster = ProcessCluster(self.folder, config=self.config, network="proxy", lifetime_s=self.lifetime_s)
         cluster.packages |= self.former
         self.cluster = self.stack.enter_context(cluster)
         self.current = [id for id in cluster.members if id not in self.former]

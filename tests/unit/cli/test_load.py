@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 from tests.harness.waiting import wait_until
 
-from tenure.cli.demo_redis import RedisClients, RedisConnection, RedisError
+from tenure.cli.demo.redis import RedisClients, RedisConnection, RedisError
 from tenure.cli.exercise import COUNTER, Exerciser
 from tenure.engine.protocol import State
 from tenure.errors import OutcomeUnknown, Timeout

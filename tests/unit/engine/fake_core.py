@@ -14,10 +14,12 @@ class FakeCore:
         self.close_takes_s = close_takes_s
         self.lock = threading.Lock()
 
-    def close(self, at_once, limit_ns=-1):
+    def close(self, at_once, limit_ns=-1, last_step=None):
         self.closed_with.append((at_once, limit_ns))
         if not at_once:
             self.hurried.wait(self.close_takes_s)
+        if last_step is not None:
+            last_step()
 
     def hurry(self):
         self.hurried.set()

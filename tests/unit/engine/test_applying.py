@@ -2,6 +2,7 @@
 
 import hashlib
 import pickle
+from unittest import mock
 
 import pytest
 
@@ -13,6 +14,9 @@ from tenure.engine._runtime.applying import ApplyPump
 from tenure.engine._runtime.guarded_machine import GuardedMachine
 from tenure.engine._runtime.lifecycle import Lifecycle
 from tenure.engine._runtime.outcome import Code
+from tenure.engine._runtime.rollbacks import Rollbacks
+from tenure.engine._runtime.snapshot_taking import SnapshotTaker
+from tenure.engine._runtime.starting_state import Start
 from tenure.errors import InvalidArgument, Refused
 from tenure.machine import CheckedMachine, Command, refusal_from_bytes, refusal_to_bytes
 
@@ -37,6 +41,12 @@ class FakeEdge:
 
     def end_call(self):
         pass
+
+    def went_wrong(self, index, is_from_environment, wants_dump):
+        self.told.append(("went_wrong", index))
+
+    def dumped(self, index, pieces, awaits_check=False):
+        self.told.append(("dumped", index, pieces))
 
     def __getattr__(self, name):
         return lambda *arguments: self.told.append((name, *arguments))
@@ -71,7 +81,18 @@ def run(machine, *work, applied=0):
     edge = FakeEdge(lifecycle, *work)
     checked = CheckedMachine(machine)
     guard = GuardedMachine(machine, applied, applied=AppliedIndex(), lifecycle=lifecycle, config=Config(), member=1)
-    ApplyPump(edge, lifecycle, checked, guard, member=1, applied=applied, first=[b"the", b" first"], limit_s=1).run()
+    ApplyPump(
+        edge,
+        lifecycle,
+        checked,
+        guard,
+        start=Start(applied, [b"the", b" first"]),
+        history=mock.Mock(),
+        rollbacks=Rollbacks(checked, member=1, skip_up_to=0),
+        snapshots=SnapshotTaker(edge, checked, Config(), member=1),
+        config=Config(),
+        member=1,
+    ).run()
     lifecycle.close(graceful=False)
     return edge.told
 

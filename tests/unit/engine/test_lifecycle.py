@@ -84,7 +84,7 @@ def test_a_host_that_does_not_stop_is_reported(monkeypatch):
     monkeypatch.setattr(module, "LAST_CALL_S", 0.2)
     core = FakeCore()
     release = threading.Event()
-    core.close = lambda at_once, limit_ns: release.wait(HANG_S)
+    core.close = lambda *_: release.wait(HANG_S)
     lifecycle = Lifecycle(core, 0.05)
     with pytest.raises(Timeout):
         lifecycle.close()
@@ -233,7 +233,7 @@ def test_tasks_of_the_end_run_even_when_one_fails_or_comes_late():
 def test_what_was_left_open_is_closed_at_exit_side_by_side():
     cores, all_are_closing = [FakeCore() for _ in range(4)], threading.Barrier(4, timeout=HANG_S)
     for core in cores:
-        core.close = lambda at_once, limit_ns: all_are_closing.wait()
+        core.close = lambda *_: all_are_closing.wait()
     lifecycles = [Lifecycle(core, HANG_S) for core in cores]
     module.close_what_is_open()
     assert all(lifecycle.ended for lifecycle in lifecycles)
@@ -276,3 +276,14 @@ def test_a_caller_ends_the_host_itself_only_where_no_thread_begins(monkeypatch, 
         with pytest.raises(Timeout):
             lifecycle.close(timeout=limit_s)
     assert bool(core.closed_with) is lifecycle.ended is ends_it
+
+
+def test_the_host_leaves_time_for_a_last_step_that_needs_it():
+    core = FakeCore()
+    lifecycle, until_s = Lifecycle(core, HANG_S), []
+    thread = lifecycle.pump("apply", lambda: None)
+    thread.join(HANG_S)
+    lifecycle.last_step(thread, lambda left_s: until_s.append(left_s()), needs_reserve=True)
+    lifecycle.close()
+    assert core.closed_with[0][1] <= (HANG_S - module.LONGEST_RESERVE_S) * 1e9
+    assert until_s

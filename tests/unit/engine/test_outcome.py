@@ -154,7 +154,7 @@ def test_a_state_machine_that_is_used_up_is_an_argument():
 
 @pytest.mark.parametrize(
     ("file", "prefix"),
-    [("_raft/types.pxd", "ERR_"), ("_host/member_state.pxd", "OUTCOME_"), ("_storage/error.pxd", "STORAGE_")],
+    [("_raft/types.pxd", "ERR_"), ("_host/state/member_state.pxd", "OUTCOME_"), ("_storage/error.pxd", "STORAGE_")],
 )
 def test_the_numbers_are_those_of_the_core(file, prefix):
     """Every code of the core but OK and those that never leave it has a row here."""

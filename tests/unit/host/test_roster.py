@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tenure._host.peers.roster import RosterError, RosterView
+from tenure._host.state.roster import RosterError, RosterView
 
 Facts = list[tuple[int, int, bytes, int]]
 ADDRESSES = [b"127.0.0.1:1", b"[::1]:7000", b"10.0.0.9:65535", b""]
@@ -47,13 +47,13 @@ def test_at_the_same_log_index_a_later_start_wins() -> None:
 def test_no_peer_overrides_the_own_address_of_a_host() -> None:
     view = RosterView()
     view.set(1, 0, b"127.0.0.1:1")
-    assert view.claim(1, 7, b"127.0.0.1:2")
-    assert not view.claim(1, 7, b"127.0.0.1:2")
+    assert view.set_own(1, 7, b"127.0.0.1:2")
+    assert not view.set_own(1, 7, b"127.0.0.1:2")
     assert not view.set(1, 0, b"127.0.0.1:3", start=99)  # a false claim, or a running copy of its directory
     assert view.set(1, 8, b"127.0.0.1:4")  # the entry that let it in
     assert view.entries() == [(1, 8, 7, "127.0.0.1:2")]
     assert view.set(1, 9, b"")
-    assert not view.claim(1, 8, b"127.0.0.1:2")
+    assert not view.set_own(1, 8, b"127.0.0.1:2")
     assert view.entries() == [(1, 9, 0, "")]
 
 

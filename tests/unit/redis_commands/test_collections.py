@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tenure._dev.redis_driver import RedisDriver
+
 if TYPE_CHECKING:
     from .comparison import Comparison
 
@@ -189,3 +191,11 @@ def test_a_pop_from_several_keys_checks_its_arguments_as_redis_does(
         for word in (end, b"middle"):
             for ending in endings:
                 both.call(command, keys, b"missing", command, word, *ending.split())
+
+
+def test_the_smallest_count_removes_all_matches_and_the_smallest_rank_finds_none() -> None:
+    """Versions of Redis differ here."""
+    client, smallest = RedisDriver(), b"%d" % -(1 << 63)
+    client.call(b"RPUSH", b"l", b"a", b"b", b"a")
+    assert client.call(b"LPOS", b"l", b"a", b"RANK", smallest, b"COUNT", b"0") == b"*0\r\n"
+    assert client.call(b"LREM", b"l", smallest, b"a") == b":2\r\n"

@@ -16,7 +16,8 @@ from tenure.machine import Command
 from tenure.replicated import _answers, command
 from tenure.replicated._answers import FORGOTTEN, AnswerTable
 from tenure.replicated._commands import commands_of
-from tenure.replicated._machine import CALL, HEAD, ReplicatedMachine, encode_call, result_of
+from tenure.replicated._machine import CALL, HEAD, CallForm, ReplicatedMachine
+from tenure.replicated._outcomes import result_of
 
 numbers = itertools.count(1)
 
@@ -43,7 +44,7 @@ def apply(data, *machines):
 
 
 def run(statement, *machines):
-    return apply(HEAD.pack(CALL, 1, next(numbers), 0) + encode_call("run", (statement,), {}), *machines)
+    return apply(HEAD.pack(CALL, 1, next(numbers), 0) + CallForm("run").encode((statement,), {}), *machines)
 
 
 def restored(source, target):

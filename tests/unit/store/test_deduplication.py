@@ -10,7 +10,7 @@ import pytest
 from tenure._api.repetitions import as_repetition
 from tenure._redis.codec import ReplyError, decode
 from tenure._redis.codec import encode as command
-from tenure._store.deduplication import encode, encode_for_client, in_line
+from tenure._store.deduplication import encode, encode_for_client, in_lane
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_driver import HostDriver
 
@@ -54,20 +54,20 @@ def test_a_copy_that_comes_after_its_outcome_was_learnt_does_nothing(group):
     assert group.machine.get(b"n") == b"4"
 
 
-def test_a_copy_is_not_checked_anew_after_a_later_request_of_its_line_took_effect(group):
+def test_a_copy_is_not_checked_anew_after_a_later_request_of_its_lane_took_effect(group):
     """A request that changed nothing leaves no record. Run again, it would see later requests of its connection."""
     push, look, drop = (command(words.split()) for words in (b"RPUSH q a", b"LRANGE q 0 9", b"DEL q"))
-    first = in_line(1, 0)
-    assert group.ask(1, in_line(1, 3), first, push) == 1
-    assert group.ask(1, in_line(2, 3), first, look) == [b"a"]
-    assert group.ask(1, in_line(3, 4), first, INCREMENT) == 1
-    assert group.ask(1, in_line(2, 3), first, look) == [b"a"]  # another line has no order with it
-    assert group.ask(1, in_line(4, 3), first, drop) == 1
+    first = in_lane(1, 0)
+    assert group.ask(1, in_lane(1, 3), first, push) == 1
+    assert group.ask(1, in_lane(2, 3), first, look) == [b"a"]
+    assert group.ask(1, in_lane(3, 4), first, INCREMENT) == 1
+    assert group.ask(1, in_lane(2, 3), first, look) == [b"a"]  # another lane has no order with it
+    assert group.ask(1, in_lane(4, 3), first, drop) == 1
     with pytest.raises(ValueError, match="evaluating"):
-        group.ask(1, in_line(2, 3), first, look)
-    assert group.ask(1, in_line(1, 3), first, push) == 1  # its answer is kept
-    assert group.ask(1, in_line(5, 3), first, look) == []
-    assert group.ask(2, 2, 1, look) == []  # numbers without lines have no order at all
+        group.ask(1, in_lane(2, 3), first, look)
+    assert group.ask(1, in_lane(1, 3), first, push) == 1  # its answer is kept
+    assert group.ask(1, in_lane(5, 3), first, look) == []
+    assert group.ask(2, 2, 1, look) == []  # numbers without lanes have no order at all
     assert [group.ask(2, 3, 1), group.ask(2, 2, 1, look)] == [2, []]
 
 
@@ -124,12 +124,12 @@ def test_the_answer_to_a_repetition_is_final_although_it_changed_nothing(group):
 
 
 def test_a_long_answer_that_changed_nothing_is_final_but_not_stored(group):
-    value, claim = b"x" * 100_000, command((b"SET", b"k", b"late", b"NX", b"GET"))
+    value, set_if_absent = b"x" * 100_000, command((b"SET", b"k", b"late", b"NX", b"GET"))
     group.host.propose(command((b"SET", b"k", value)))
-    assert group.repeat(1, 1, 1, claim) == value
+    assert group.repeat(1, 1, 1, set_if_absent) == value
     group.host.propose(command((b"DEL", b"k")))
     with pytest.raises(ValueError, match="evaluating"):
-        group.ask(1, 1, 1, claim)
+        group.ask(1, 1, 1, set_if_absent)
     assert group.machine.get(b"k") is None
 
 

@@ -52,6 +52,39 @@ def test_writes_that_outrun_the_removal_get_only_the_memory_of_the_expired_keys(
     assert sum(accepted) <= 10  # eight fit
 
 
+def with_expired_fields(hashes, fields, value=b"v", staying=b""):
+    cache = Cache(limit=4 * LIMIT)
+    for number in range(hashes):
+        cache.call("HSET", f"hash{number}", "stays", staying)
+        for first in range(0, fields, 500):
+            names = range(first, min(fields, first + 500))
+            pairs = [word for name in names for word in (b"old%d" % name, value)]
+            assert cache.call("HSETEX", f"hash{number}", "PX", TTL_MS, "FIELDS", len(names), *pairs) == 1
+    assert cache.used > 3 * LIMIT
+    cache.now_ms += TTL_MS
+    return cache
+
+
+def accepted_large_writes(cache):
+    replies = [cache.call("SETRANGE", f"large{n}", LIMIT // 2, "v") for n in range(20)]
+    return [not isinstance(reply, ReplyError) for reply in replies]
+
+
+@pytest.mark.parametrize(
+    ("hashes", "fields", "value"), [(1, 36_000, b"v"), (36, 1000, b"v"), (6000, 20, b"v"), (4, 900, b"v" * 900)]
+)
+def test_writes_that_outrun_the_removal_get_only_the_memory_of_the_expired_fields(hashes, fields, value):
+    accepted = accepted_large_writes(with_expired_fields(hashes, fields, value))
+    assert all(accepted[:7])
+    assert sum(accepted) <= 10  # eight fit
+
+
+def test_large_fields_that_stay_do_not_count_as_expired():
+    accepted = accepted_large_writes(with_expired_fields(16, 1000, staying=b"v" * (2 * LIMIT // 16)))
+    assert all(accepted[:3])
+    assert sum(accepted) <= 5  # four fit
+
+
 def test_a_trickle_of_expiries_does_not_lift_the_limit():
     cache = Cache()
     for n in range(200):

@@ -18,7 +18,7 @@ from tenure._dev.forwarding.evaluator cimport (
 )
 from tenure._dev.forwarding.forwarder cimport (
     Forwarder, forwarder_answer, forwarder_answers_lost, forwarder_applied, forwarder_commands_lost, forwarder_free,
-    forwarder_new, forwarder_step, forwarder_submit, forwarder_submit_in_line, forwarder_tick,
+    forwarder_new, forwarder_step, forwarder_submit, forwarder_submit_in_lane, forwarder_tick,
 )
 from tenure._dev.forwarding.peer_requests cimport (
     PeerRequests, peer_requests_cancel, peer_requests_data, peer_requests_free, peer_requests_new, peer_requests_tick,
@@ -27,10 +27,10 @@ from tenure._dev.forwarding.stage cimport (
     MAX_MEMBER_ID, OUTCOME_CLOSED, OUTCOME_LOST, OUTCOME_OK, OUTCOME_UNKNOWN, Member, Proposal, StagedRaft, Transport,
     clock_now_ns, clock_set,
 )
-from tenure._host.forward_frames cimport DATA_ANSWER
-from tenure._host.gauges cimport MemberGauges
-from tenure._host.repetition cimport AWAIT_APPLY, NUMBERED, REPEATABLE
-from tenure._host.waiter cimport CLAIM_GIVEN_UP, Caller, Completion, caller_answer, caller_gave_up
+from tenure._host.requests.forward_frames cimport DATA_ANSWER
+from tenure._host.requests.repetition cimport AWAIT_APPLY, NUMBERED, REPEATABLE
+from tenure._host.state.gauges cimport MemberGauges
+from tenure._host.state.waiter cimport PHASE_GIVEN_UP, Caller, Completion, caller_answer, caller_gave_up
 from tenure._raft.types cimport ERR_NOT_LEADER, FOLLOWER, LEADER, NO_MEMBER
 from tenure._redis.blocked cimport asks_to_wait
 from tenure._redis.call cimport Call
@@ -166,7 +166,7 @@ cdef class Host:
         fixed.texts.release()
         return request
 
-    def submit_command(self, tuple arguments not None, uint64_t line) -> int:
+    def submit_command(self, tuple arguments not None, uint64_t lane) -> int:
         """Submit a Redis command as the front end does. Returns the handle that its outcome will have."""
         cdef Key keys[MAX_ARGUMENTS]
         cdef bytes argument
@@ -184,8 +184,8 @@ cdef class Host:
         cdef bint blocks = asks_to_wait(c.command, keys, c.count)
         cdef Blob* request = self.request_for_leader(&c)
         cdef Caller caller = Caller(NULL, &self.new_submitted(request).completion)
-        forwarder_submit_in_line(
-            self.forwarder, request, &caller, repetition_flags(c.command, blocks), line, repetition_envelope(c.command, blocks))
+        forwarder_submit_in_lane(
+            self.forwarder, request, &caller, repetition_flags(c.command, blocks), lane, repetition_envelope(c.command, blocks))
         return <uintptr_t>caller.completion
 
     def submit_request(self, bytes encoded not None) -> int:
@@ -200,7 +200,7 @@ cdef class Host:
         cdef size_t i
         for i in range(self.submitted.size):
             if <uintptr_t>self.submitted.data[i] == handle:
-                self.submitted.data[i].completion.claim = CLAIM_GIVEN_UP
+                self.submitted.data[i].completion.phase = PHASE_GIVEN_UP
         forwarder_tick(self.forwarder, clock_now_ns())
 
     def take_outcomes(self) -> list:
@@ -257,6 +257,10 @@ cdef class Host:
         """A connection from this peer has opened."""
         peer_requests_cancel(self.peer_requests, peer)
         forwarder_answers_lost(self.forwarder, peer)
+
+    def cancel_copies(self, uint64_t peer) -> None:
+        """The connection from this peer has closed, or the peer has stopped replying; see `_host/link_watch.pyx`."""
+        peer_requests_cancel(self.peer_requests, peer)
 
     def take_frames(self) -> list:
         """The receiver, kind and bytes of each frame that was sent since the last call."""

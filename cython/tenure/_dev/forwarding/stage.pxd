@@ -9,12 +9,12 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from tenure._core.blob cimport Blob
 from tenure._core.state_machine cimport StateMachine
 from tenure._core.vec cimport Vec
-from tenure._host.gauges cimport MemberGauges
-from tenure._host.waiter cimport Caller
+from tenure._host.state.gauges cimport MemberGauges
+from tenure._host.state.waiter cimport Caller
 from tenure._raft.state cimport Raft
 
 cdef enum Outcome:
-    # As `_host/member_state.pxd` numbers them.
+    # As `_host/state/member_state.pxd` numbers them.
     OUTCOME_OK = 0
     OUTCOME_UNKNOWN = 101
     OUTCOME_CLOSED = 102

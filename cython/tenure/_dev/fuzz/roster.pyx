@@ -11,7 +11,7 @@ from libc.string cimport memcmp, memset, strlen
 
 from tenure._core.vec cimport Vec
 from tenure._dev.fuzz.kit cimport Cursor, exact_copy, left, take16
-from tenure._host.peers.roster cimport (
+from tenure._host.state.roster cimport (
     ROSTER_ADDRESS_BYTES, ROSTER_CHANGED, ROSTER_FULL, ROSTER_MALFORMED, ROSTER_MEMBERS, ROSTER_SAME, Roster, RosterCode,
     RosterEntry, roster_encode, roster_find, roster_merge, roster_release, roster_split,
 )

@@ -33,7 +33,7 @@ cdef void answer_proposals(World* w, Member* m, const Entry* entry, int64_t resu
         if proposal.index == entry.index and proposal.term == entry.term:
             operation_answer(w, m, proposal.operation, STATUS_OK, result)
         else:
-            # Another entry was committed in its place, so it never will be.
+            # Another entry was committed at this index, so the proposal never will be.
             operation_answer(w, m, proposal.operation, STATUS_FAIL, 0)
     if answered:
         m.proposals.remove(0, answered)
@@ -85,7 +85,7 @@ cdef void answer_reads(World* w, Member* m) noexcept nogil:
 
 
 cdef void break_connections(World* w, Member* m) noexcept nogil:
-    """Connections break: what was submitted may still happen, and no read will be answered."""
+    """Break the clients' connections. Pending proposals get an unknown outcome, and pending reads fail."""
     cdef size_t i
     answer_lost_proposals(w, m, UINT64_MAX)
     for i in range(m.reads.size):

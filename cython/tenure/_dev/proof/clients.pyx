@@ -1,14 +1,14 @@
 """Simulated clients. Each calls, waits for the answer or its timeout, pauses, and calls again.
 
-Keys come in epochs: after `epoch_operations` operations, or `epoch_unknown` writes per key with unknown outcome, all
-clients move to fresh keys, so that each key's history stays short enough for the checker. Values
-written are the number of their operation, hence unique.
+Keys come in epochs, so that each key's history stays short enough for the checker. All clients move to fresh keys after
+`epoch_operations` operations, or after `epoch_unknown` writes per key with unknown outcome. A written value is the number of
+its operation, so values are unique.
 
-An unanswered write may be retried on any member, in the same session, until it succeeds or the attempts run out. Then its
-outcome is unknown. A refusal applies only to that attempt. A write may be held up on its way, so that it arrives after
-its repetition, or after the client's next operations.
+A client may retry an unanswered write on any member, in the same session, until the write succeeds. If the attempts run out,
+the outcome is unknown. A refusal applies only to one attempt. A write may be delayed on its way, so that it arrives after its
+retry, or after the client's next operations.
 
-What a client asks is a `Call`, decided at once and recorded; in a replay each recorded call has a client of its own.
+All choices of a request are drawn at once, and recorded as a `Call`. In a replay, each recorded call has a client of its own.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
@@ -99,7 +99,7 @@ cdef void choose_operation(World* w, uint64_t* rng, Call* call, bint reader) noe
         if reader or random_below(rng, 100) < w.profile.lease_read_percent:
             call.via = VIA_LEASE
         if w.profile.store and random_below(rng, 3) == 0:
-            call.via = VIA_LOG          # decided with what others change meanwhile
+            call.via = VIA_LOG          # the evaluator handles this read among concurrent writes
         return
     call.value = call.id
     draw = random_below(rng, 10)
@@ -133,7 +133,7 @@ cdef bint choose(World* w, Client* client, bint reader, Call* call) noexcept nog
         if row.kind == OP_GET:
             call.via = VIA_LEASE if random_below(rng, 100) < w.profile.lease_read_percent else VIA_READ_INDEX
     call.target = client.target
-    # readers rarely stray: they are there to ask a leader until the very end of its lease
+    # Readers rarely switch members, because their purpose is to query a leader until the very end of its lease.
     if random_below(rng, 4000) < w.profile.stray_percent * (1 if reader else 40):
         call.target = <int32_t>random_below(rng, w.count)
     if (call.kind != OP_GET and client.wrote_at != 0 and w.count > 1
@@ -226,7 +226,7 @@ cdef void reply(World* w, int32_t at, const Event* event) noexcept nogil:
         if hint != NULL:
             hint.present = event.b != absent()
             hint.value = event.b
-    if at < w.profile.readers and w.profile.grants_wanted_ns:   # such readers are spread over all members
+    if at < w.profile.readers and w.profile.grants_wanted_ns:   # with grants, readers are spread over all members
         if event.status != STATUS_OK:
             client.target = <int32_t>random_below(&client.rng, w.count)
     elif event.status != STATUS_OK or (at < w.profile.readers and row.via == VIA_READ_INDEX):

@@ -24,8 +24,8 @@ from tenure._dev.proof.world cimport (
     OP_DEL, OP_GET, OP_INCR, STATUS_FAIL, STATUS_OK, STATUS_UNKNOWN, VIOLATION_PARTIAL_WRITE, VIOLATION_STATE_MACHINE, Row,
     absent, random_below,
 )
-from tenure._host.member cimport gauges_free, gauges_new
-from tenure._host.waiter cimport CLAIM_TAKEN, Caller, Completion
+from tenure._host.group.member cimport gauges_free, gauges_new
+from tenure._host.state.waiter cimport PHASE_TAKEN, Caller, Completion
 from tenure._net.resp cimport emit_raw
 from tenure._redis.call cimport Call
 from tenure._redis.execute cimport check_request, execute_read
@@ -38,7 +38,7 @@ from tenure._store.tree.tree cimport tree_count
 from tenure._store.tree.versions cimport versions_pin, versions_unpin
 from tenure._store.views.journal cimport Journal, journal_release, journal_retain
 
-import tenure._redis.commands.every  # no-cython-lint: the store knows them then
+import tenure._redis.commands.every  # no-cython-lint: the import registers these requests with the store
 
 cdef enum:
     SLOW_STEP_NS = 300000           # the cost of a clock reading in a pass that ends early
@@ -79,7 +79,7 @@ cdef StateMachine new_machine(Journal** journal) noexcept:
 
 cdef bint decider_begin(World* w, Member* m) noexcept nogil:
     cdef Decider* d
-    decider_end(w, m)               # of a process that never started
+    decider_end(w, m)               # frees the store of a process that failed to start
     d = <Decider*>calloc(1, sizeof(Decider))
     if d == NULL:
         return False
@@ -106,7 +106,7 @@ cdef void decider_end(World* w, Member* m) noexcept nogil:
         return
     m.decider = NULL                # from here on, answers come from a process that is gone
     stage_set(&d.stage, 0)
-    stage_forget(&d.stage)          # what is in the log first: its batches know their evaluator
+    stage_forget(&d.stage)          # before the evaluator is freed, because pending batches point to it
     evaluator_free(d.evaluator)
     if d.stage.machine.self != NULL:
         d.stage.machine.release(d.stage.machine.self)
@@ -134,7 +134,7 @@ cdef bint put(Vec[char]* parts, uint32_t* count, const char* words, uint32_t dat
 
 
 cdef Blob* atomic_write_of(const Row* row) noexcept nogil:
-    """Null without memory."""
+    """Build the transaction that performs a client's operation. Returns null without memory."""
     cdef Vec[char] parts, watched       # the latter stays empty
     cdef Blob* request
     cdef char text[128]
@@ -256,7 +256,7 @@ cdef void decider_propose(World* w, Member* m, int64_t operation, uint8_t attemp
         free(a)
         return
     a.completion.done = answered
-    a.completion.claim = CLAIM_TAKEN
+    a.completion.phase = PHASE_TAKEN
     a.world = w
     a.member = m
     a.operation = operation
@@ -411,7 +411,7 @@ cdef bint decider_load(World* w, Member* m, Blob* data) noexcept nogil:
     cdef void* load = machine.load_begin(machine.self)
     cdef bint done
     stage_set(&of(m).stage, 0)
-    stage_forget(&of(m).stage)              # it may be among what the snapshot holds
+    stage_forget(&of(m).stage)              # the snapshot may include pending proposals
     if load == NULL:
         return False
     done = (

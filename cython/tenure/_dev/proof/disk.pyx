@@ -1,7 +1,7 @@
-"""A log on a disk that syncs at its own pace: usually fast, sometimes slowly, sometimes not for a long while, or never again.
+"""A member's log on a simulated disk. A sync is usually fast, but it can be slow, stall for a long time, or fail.
 
-Writes become durable in order, by whole Readys. A crash destroys those that no sync covered, except for a prefix of them
-that reached the disk anyway. One sync at a time; it covers what was queued when it began.
+Writes become durable in order, by whole Readys. A crash destroys the unsynced writes, except for a prefix that reached the disk
+anyway. One sync runs at a time, and covers the writes that were queued when it began.
 
     durable[i].index == durable_offset + 1 + i        snapshot.index >= durable_offset
 """
@@ -86,7 +86,7 @@ cdef void make_durable(World* w, Member* m, DiskWrite* write) noexcept nogil:
             w.no_memory = True
     entries_release(&write.entries)
     if w.profile.founding:
-        m.wiped = False     # it was lost before anything was founded
+        m.wiped = False     # the disk was lost before the group was founded
 
 
 cdef size_t disk_synced(World* w, Member* m, uint64_t number) noexcept nogil:

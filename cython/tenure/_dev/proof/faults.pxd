@@ -1,4 +1,4 @@
-"""What goes wrong, and what operators do: each kind of fault comes again and again at random intervals."""
+"""Schedules faults and operators' actions. Each kind recurs at random intervals."""
 
 from tenure._dev.proof.world cimport Event, World
 

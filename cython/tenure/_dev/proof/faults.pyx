@@ -1,11 +1,12 @@
-"""Deciding what goes wrong next. Faults choose the leader of the highest term more often than other members, because that is
-where leases are at stake. A decision is a `Fault` with nothing left open; in a replay the recorded ones come at their times.
+"""Chooses the next faults. A fault hits the leader of the highest term more often than other members, because leases are at
+stake there. All random choices go into a `Fault`. A replay injects the recorded faults at their recorded times.
 
-A clock that jumps forward breaks the bound on rates that leases rest on, unless it is a leader's, or the jump stays within
-what the rates leave of the bound: `clock_jump_max_ns`, once in a promise's time.
+Leases rest on a bound on clock rates, and a clock that jumps forward breaks that bound. There are two exceptions: a leader's
+clock, and a jump within the margin that the actual rates leave. So other members' clocks jump by at most `clock_jump_max_ns`,
+and at most once during a promise.
 
-Faults can follow each other so closely that no election ever ends. After `calm_after_ns` without a successful operation
-they pause, and messages are left alone too, until one succeeds. Liveness is checked during that pause.
+Faults can follow each other so closely that no election ever ends. So after `calm_after_ns` without a successful operation, all
+faults pause, including those of messages, until an operation succeeds. Liveness is checked during that pause.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -30,6 +31,7 @@ from tenure._dev.proof.world cimport (
     FAULT_PAUSE,
     FAULT_PUT_BACK,
     FAULT_REPLACE,
+    FAULT_SLOW_LINK,
     FAULT_STEP_DOWN,
     FAULT_TRANSFER,
     FAULT_WIPE,
@@ -111,7 +113,7 @@ cdef int64_t duration(World* w) noexcept nogil:
 
 
 cdef int64_t drawn_rate(World* w) noexcept nogil:
-    """Every rate between the bounds; the bounds themselves one time in three."""
+    """Draw a clock rate between the bounds. One time in three, the rate is exactly one of the bounds."""
     cdef int64_t bound = w.profile.clock_rate_max_ppm
     cdef int64_t draw = random_below(&w.faults_random, 6)
     if draw == 0:
@@ -183,7 +185,7 @@ cdef bint decide(World* w, Fault* fault) noexcept nogil:
     fault.member = m.at
     fault.other = -1
     fault.until_ns = w.now_ns + duration(w)
-    if fault.kind == FAULT_PARTITION:
+    if fault.kind == FAULT_PARTITION or fault.kind == FAULT_SLOW_LINK:
         decide_partition(w, fault, m)
     elif fault.kind == FAULT_PAUSE:
         decide_pause(w, fault)

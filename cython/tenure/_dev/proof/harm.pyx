@@ -1,6 +1,6 @@
 """Injects faults that are already fully specified. Only a machine's first boot is random here.
 
-A fault's end is always scheduled with its beginning, so that no run is left without a working cluster for good.
+A fault's end is scheduled when the fault begins, so that the cluster always recovers.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -17,7 +17,7 @@ from tenure._dev.proof.host cimport (
     host_step_down,
     host_transfer,
 )
-from tenure._dev.proof.network cimport network_block
+from tenure._dev.proof.network cimport network_block, network_slow
 from tenure._dev.proof.requests cimport requests_capture_extension
 from tenure._dev.proof.world cimport (
     COUNT_APPLY_STALLS,
@@ -44,6 +44,7 @@ from tenure._dev.proof.world cimport (
     FAULT_PAUSE,
     FAULT_PUT_BACK,
     FAULT_SLOW_DISK,
+    FAULT_SLOW_LINK,
     FAULT_STEP_DOWN,
     FAULT_TRANSFER,
     FAULT_WIPE,
@@ -64,7 +65,7 @@ from tenure._dev.proof.world cimport (
 
 
 cdef void set_clock(World* w, Member* m, int64_t reading_ns, int64_t rate_ppm) noexcept nogil:
-    """A machine's boot: its clock starts somewhere, at its own rate."""
+    """Boot a machine: set the reading and the rate of its clock."""
     m.clock.base_true_ns = w.now_ns
     m.clock.base_local_ns = reading_ns
     m.clock.rate_ppm = rate_ppm
@@ -96,6 +97,17 @@ cdef void cut(World* w, const Fault* fault) noexcept nogil:
             network_block(w, fault.member, i, fault.from_ns, fault.until_ns)
         if fault.direction != 1:
             network_block(w, i, fault.member, fault.from_ns, fault.until_ns)
+
+
+cdef void slow_down(World* w, const Fault* fault) noexcept nogil:
+    cdef int32_t i
+    for i in range(w.count):
+        if fault.other >= 0 and fault.other != i:
+            continue
+        if fault.direction != 2:
+            network_slow(w, fault.member, i, fault.until_ns)
+        if fault.direction != 1:
+            network_slow(w, i, fault.member, fault.until_ns)
 
 
 cdef void pause(World* w, Member* m, const Fault* fault) noexcept nogil:
@@ -139,6 +151,8 @@ cdef void harm_do(World* w, const Fault* fault) noexcept nogil:
     if fault.kind == FAULT_PARTITION:
         count(w, COUNT_PARTITIONS)
         cut(w, fault)
+    elif fault.kind == FAULT_SLOW_LINK:
+        slow_down(w, fault)
     elif fault.kind == FAULT_PAUSE:
         pause(w, m, fault)
     elif fault.kind == FAULT_CRASH:

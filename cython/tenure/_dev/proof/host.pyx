@@ -1,11 +1,13 @@
-"""The host of a member, as the core's contract asks for it, in a world where every step can be late or lost.
+"""The simulated host of a member. It follows the core's contract in a world where every step can be late or lost.
 
-An input brings the reading of the member's own clock, taken when the input is handled. Then the Ready is taken (at once, or
-at the end of a pass that takes a while): messages leave, writes queue for the disk and are acknowledged by number when
-their sync is done, committed entries queue for the state machine, which has its own pace. A crash destroys what no sync
-covered (a prefix of it may survive) and everything in memory; a restart begins with the newest durable snapshot and replays the
-durable log. A pause lets everything wait: it is handled in order of arrival at the resume, each input with a reading of its
-own. A leader whose disk does not answer for `stall_limit_ns` steps down (H26); a disk that fails costs the member.
+Each input carries a reading of the member's own clock, taken when the input is handled. Then the host takes the Ready, either
+at once or at the end of a loop pass that takes some time. The Ready's messages are sent. Its writes queue for the disk, and are
+acknowledged by number after their sync. Its committed entries queue for the state machine, which has its own pace.
+
+A crash destroys everything in memory and the unsynced writes, of which a prefix may survive. A restart loads the newest durable
+snapshot and replays the durable log. During a pause, inputs queue up. After the pause they are handled in order of arrival,
+each with a fresh clock reading. A leader whose disk does not answer for `stall_limit_ns` steps down (H26). A failed disk stops
+the member.
 
 Guards of the host that the proof build can switch off: H08 (fresh readings), H26 (step down on a stalled disk).
 """
@@ -34,12 +36,15 @@ from tenure._dev.proof.monitor cimport (
     monitor_transfer,
     violate,
 )
-from tenure._dev.proof.network cimport network_send
+from tenure._dev.proof.network cimport network_is_blocked, network_progresses, network_send
 from tenure._dev.proof.observers cimport observers_step
 from tenure._dev.proof.operations cimport operation_answer
 from tenure._dev.proof.raft.changer cimport is_tracked
+from tenure._dev.proof.raft.contact cimport raft_note_progress
 from tenure._dev.proof.raft.guards cimport GUARD_FRESH_CLOCK, GUARD_STALL, guard_on
 from tenure._dev.proof.raft.holding cimport raft_add_grant_word
+from tenure._dev.proof.raft.lease_rule cimport lease_on_vote
+from tenure._dev.proof.raft.progress cimport progress_of
 from tenure._dev.proof.raft.raft cimport (
     raft_applied,
     raft_appended,
@@ -87,6 +92,7 @@ from tenure._dev.proof.world cimport (
     COUNT_DISK_STEP_DOWNS,
     COUNT_FORGETS,
     COUNT_PAUSES,
+    COUNT_PROGRESS,
     COUNT_RESTARTS,
     COUNT_RESTARTS_IN_PROMISE,
     COUNT_STEP_DOWNS,
@@ -103,6 +109,7 @@ from tenure._dev.proof.world cimport (
     INPUT_APPENDED,
     INPUT_APPLIED,
     INPUT_FORGET,
+    INPUT_PROGRESS,
     INPUT_READY,
     INPUT_START,
     INPUT_STEP,
@@ -110,6 +117,7 @@ from tenure._dev.proof.world cimport (
     INPUT_STOP,
     INPUT_TICK,
     INPUT_TRANSFER,
+    PLANTED_LEASE_BY_PROGRESS,
     PLANTED_LOST_WAKEUP,
     STATUS_FAIL,
     TRACE_APPLIED,
@@ -251,7 +259,7 @@ cdef void host_crash(World* w, Member* m, uint64_t luck) noexcept nogil:
 
 
 cdef void fail_disk(World* w, Member* m) noexcept nogil:
-    """Handle a failed sync: the member answers its callers, withdraws its lease and stops permanently."""
+    """Handle a failed sync: the member answers its callers, withdraws its lease and stops. A restart is scheduled."""
     m.disk_fails = False
     count(w, COUNT_DISK_FAILURES)
     raft_fail(m.raft, ERR_INVARIANT)
@@ -260,7 +268,7 @@ cdef void fail_disk(World* w, Member* m) noexcept nogil:
 
 
 cdef void host_restart_ticks(World* w, Member* m) noexcept nogil:
-    """Ticks follow the member's own clock from now on; those that were missed are gone."""
+    """Schedule ticks by the member's own clock from now on. Missed ticks are not made up."""
     m.tick_epoch += 1
     if m.alive and not m.paused and not m.clock.frozen:
         schedule_tick(w, m, 1 + random_below(&m.rng, w.profile.tick_ns))
@@ -305,7 +313,7 @@ cdef void host_resume(World* w, Member* m) noexcept nogil:
 # ---- inputs
 
 cdef int64_t host_reading(World* w, Member* m) noexcept nogil:
-    """The member's clock, for this input. H08 off: what queued up is handled with the reading of the pass before."""
+    """Read the member's clock for this input. H08 off: inputs queued during a pause get the reading from before it."""
     if m.stale_reading:
         return m.pass_now_ns
     m.pass_now_ns = clock_now(w, m)
@@ -313,7 +321,7 @@ cdef int64_t host_reading(World* w, Member* m) noexcept nogil:
 
 
 cdef void host_event(World* w, Member* m, Event* event) noexcept nogil:
-    """The caller frees event.message if it is still there afterwards."""
+    """Handle an event, or defer it during a pause. Afterwards, the caller frees `event.message` unless it is null."""
     if not m.alive or (event.incarnation != 0 and event.incarnation != m.incarnation):
         if event.kind == EV_REQUEST:
             operation_answer(w, m, event.a, STATUS_FAIL, 0)     # connection refused: nothing was submitted
@@ -361,11 +369,34 @@ cdef void handle(World* w, Member* m, Event* event) noexcept nogil:
         w.serve(w, m, event)
 
 
+cdef bint is_reported(const World* w, const Member* m, const Member* by) noexcept nogil:
+    """Whether the receiver of a leader's slow frame reports its progress."""
+    return (
+        m.raft.role == LEADER and network_progresses(w, m.at, by.at) and by.alive and not by.paused
+        and not network_is_blocked(w, by.at, m.at))
+
+
+cdef void note_progress(World* w, Member* m) noexcept nogil:
+    cdef const Member* peer
+    cdef int32_t i
+    for i in range(w.count):
+        peer = &w.members[i]
+        if not network_progresses(w, i, m.at) and not is_reported(w, m, peer):
+            continue
+        count(w, COUNT_PROGRESS)
+        world_input(w, INPUT_PROGRESS, m, <int64_t>peer.id, 0)
+        raft_note_progress(m.raft, peer.id)
+        if not guard_on(w.guards_off, PLANTED_LEASE_BY_PROGRESS):
+            if m.raft.role == LEADER and progress_of(m.raft, peer.id) != NULL:
+                lease_on_vote(m.raft, progress_of(m.raft, peer.id))
+
+
 cdef void tick(World* w, Member* m) noexcept nogil:
     cdef int64_t now = host_reading(w, m)
     m.ticked_ns += w.profile.tick_ns
     world_input(w, INPUT_TICK, m, 0, 0)
     raft_tick(m.raft, now)
+    note_progress(w, m)
     if w.profile.store:
         decider_tick(w, m, now)
         if w.profile.observers:
@@ -453,7 +484,7 @@ cdef void pump(World* w, Member* m) noexcept nogil:
 # ---- disk and state machine
 
 cdef void finish_write(World* w, Member* m, DiskWrite* write) noexcept nogil:
-    """The write is durable: tell the core, then let its messages leave."""
+    """Report a durable write to the core, then send the messages that waited for the write."""
     cdef size_t i
     world_input(w, INPUT_APPENDED, m, 1, 0)
     raft_appended(m.raft, write.number, host_reading(w, m))

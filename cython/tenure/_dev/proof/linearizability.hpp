@@ -17,17 +17,18 @@ struct Item {
     std::int64_t arg1, arg2, out, call, ret;
     std::int64_t horizon;   // unknown operations: the last instant at which anyone can see their effect
     std::uint32_t source;   // index into the caller's array
-    std::int32_t slot;      // bit that says "placed" while the operation is live
-    std::int32_t twin;      // unknown operations: the equal one called before, -1 when none
+    std::int32_t slot;      // the bit that marks the operation as placed while it is live
+    std::int32_t twin;      // unknown operations: the previous call with equal arguments; -1 = none
     std::uint8_t kind;
     bool unknown;
     bool observer;          // definite, and never changes the state where it is legal
-    bool blind;             // legal in every state, and what it leaves does not depend on the state
+    bool blind;             // legal in every state, and the resulting state does not depend on the former
 };
 
 struct Event {
     std::int64_t time;
-    std::uint32_t type;  // 0 call, 1 return, 2 retire: at one instant calls come first, so touching means concurrent
+    // 0 call, 1 return, 2 retire. At one instant calls sort first, so operations whose intervals touch are concurrent.
+    std::uint32_t type;
     std::uint32_t item;
 };
 
@@ -64,7 +65,7 @@ inline void sort_seen(Seen* seen, std::size_t count) noexcept {
     });
 }
 
-// The first entry of a value carries its greatest instant; null when the value is never mentioned.
+// Returns a value's first entry, which has its latest instant; null if no operation mentions the value.
 inline const Seen* find_seen(const Seen* seen, std::size_t count, std::int64_t value) noexcept {
     const Seen* at = std::lower_bound(seen, seen + count, value,
                                       [](const Seen& entry, std::int64_t wanted) { return entry.value < wanted; });

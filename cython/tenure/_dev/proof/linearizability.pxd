@@ -86,7 +86,7 @@ cdef enum Verdict:
     LINEARIZABLE = 0
     VIOLATION = 1
     UNDECIDED = 2
-    BAD_INPUT = -1       # Result.operation names the culprit
+    BAD_INPUT = -1       # Result.operation is the bad operation
     NO_MEMORY = -2
 
 # Reserved words, which no integer or text of a caller maps to.
@@ -97,7 +97,7 @@ cdef inline int64_t word_not_integer() noexcept nogil:
     return LLONG_MIN + 1
 
 cdef inline int64_t word_unnamed() noexcept nogil:
-    """A text that no operation of the key mentions: unknown writes of such texts are all alike."""
+    """Stands for every text that no other operation on the key mentions. Unknown writes of such texts are equivalent."""
     return LLONG_MIN + 3
 
 # Integers must stay within 2^60 on either side, sums of increments included; a history that does not is BAD_INPUT.
@@ -114,12 +114,12 @@ cdef struct Result:
 
 
 cdef struct Checker:
-    int64_t max_steps     # per key, on top of what one pass without any choice takes
+    int64_t max_steps     # per key, beyond the steps of one pass without backtracking
     int64_t max_bytes     # of memoised configurations, per key
     Result result
     Vec[uint32_t] prefix  # VIOLATION: the longest linearizable prefix, as indexes into the history, in a legal order
     Vec[int64_t] undecided  # keys whose bound was hit
-    # The rest is the search's own.
+    # The remaining fields are private to the search.
     Vec[uint32_t] order
     Vec[uint32_t] scratch
     Vec[Item] items

@@ -1,34 +1,35 @@
-"""Decides whether a history of client operations is linearizable: is there one order of them, agreeing with real time,
-in which a plain map would have answered what the clients saw?
+"""Decides whether a history of client operations is linearizable. It is if the operations have an order that agrees with real
+time, and in which a plain map would have given the answers that the clients saw.
 
-Each key is checked alone (a history is linearizable exactly when its part on every key is). The search is Wing and
-Gong's in Lowe's just-in-time form: it walks over the key's calls and returns in time order and places an operation only
-when some return can no longer be passed without it. What has been decided is a configuration: the event at which it
-waits, the key's value, and one bit per live operation that is already placed; a configuration seen twice is not entered
-again. The walk is depth first, so a correct history seldom costs more than one pass.
+Each key is checked alone, because a history is linearizable exactly when its part on every key is. The search is Wing and
+Gong's, in Lowe's just-in-time form. It walks over the key's calls and returns in time order. It *places* (linearizes) an
+operation only when it cannot pass a return otherwise. A *configuration* is the state of the search: the event at which it
+waits, the key's value, and one bit per live operation that is already placed. No configuration is entered twice. The walk is
+depth first, so a correct history seldom costs more than one pass.
 
-Any thread may call; a `Checker` is used by one thread at a time. It owns its buffers and nothing else, it never touches
-Python below `check`, and it never guesses: a bound that is hit yields UNDECIDED.
+Any thread may call, but only one thread at a time may use a `Checker`. A checker owns only its buffers, and touches no Python
+object below `check`. It never guesses: if it hits a bound, the result is UNDECIDED.
 
-Four reductions keep the walk narrow. For each, why no linearizable history is lost:
+An operation is *definite* if its outcome is known, and *unknown* otherwise. Four reductions keep the walk narrow. Each comes
+with the reason why it loses no linearizable history:
 
-1. *Observers go at once.* A definite operation that leaves the value as it is (a read, a failed cas, a del of nothing)
-   and is legal now is placed now: take it out of its later place in any legal order and put it here; the values that all
-   others meet are unchanged, and it has been called and has not returned.
-2. *Unseen unknown effects are left out.* Let an unknown operation u be placed and the next change be blind (a set, or an
-   unknown del), with no observer between. Without u the same order is legal still. So of all legal orders take one with
-   the fewest unknown operations: there the effect of each is met by an observer or by a change that asks for it. The
-   search follows that order, and where reduction 1 has already placed the observers that it keeps behind u, the search's
-   own order is legal without u, against the choice of the fewest. Hence from a configuration whose last change was an
-   unknown operation that no operation met, no blind operation is placed. In the same way no unknown operation is placed
-   where it changes nothing, and unknown reads are dropped.
-3. *Horizon.* By 2, an unknown operation is worth nothing after the last return of a definite operation to which its
-   effect could be shown. It is dropped when that instant lies before its call, and forgotten at that instant otherwise;
-   this is what makes unknown writes of unique values free. What could be shown to another unknown operation is kept
-   without end.
-4. *Twins.* Unknown operations with equal arguments never return and are interchangeable once called, so of those the one
-   called first is placed first. Texts that no other operation mentions are all one text for this purpose: no operation of
-   the key can tell them apart.
+1. *Observers are placed at once.* An observer is a definite operation that leaves the value unchanged: a read, a failed cas,
+   or a del of nothing. An observer that is legal now is placed now. In any legal order it can be moved here from a later
+   position: all other operations see the same values, and the observer has been called and has not returned.
+2. *Unobserved unknown effects are left out.* Suppose that an unknown operation u is placed, and that the next change is
+   blind (a set, or an unknown del), with no observer between. Then the same order is legal without u. So consider a legal
+   order with the fewest unknown operations. In that order, the effect of each is seen by an observer or by a change that
+   depends on it. The search follows that order. If reduction 1 had already placed the observers that follow u there, the
+   search's own order would be legal without u, which contradicts the minimality. Hence no blind operation is placed after
+   an unknown operation whose effect no operation has seen. For the same reason, no unknown operation is placed where it
+   changes nothing, and unknown reads are dropped.
+3. *Horizon.* An unknown operation's horizon is the last return of a definite operation that could see its effect. By 2, the
+   unknown operation is useless after its horizon. It is dropped if the horizon lies before its call, and is retired at the
+   horizon otherwise. That is why unknown writes of unique values cost nothing. An operation whose effect another unknown
+   operation could see is never retired.
+4. *Twins.* Unknown operations with equal arguments never return, and are interchangeable once called. So they are placed in
+   the order of their calls. For this purpose, all texts that no other operation mentions count as one text, because no
+   operation on the key can tell them apart.
 """
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
@@ -58,7 +59,7 @@ cdef inline bint is_integer(int64_t word) noexcept nogil:
 
 
 cdef inline bint legal(const Item* item, int64_t state, int64_t* after) noexcept nogil:
-    """May `item` come next when the key holds `state`, and what does it leave?"""
+    """Whether `item` may come next when the key holds `state`. Sets `after` to the resulting value."""
     cdef int64_t sum
     after[0] = state
     if item.kind == OP_SET:
@@ -84,7 +85,7 @@ cdef inline bint legal(const Item* item, int64_t state, int64_t* after) noexcept
 
 
 cdef inline bint could_leave(const Item* item, int64_t word) noexcept nogil:
-    """Might `item` leave this value, in some state? Says yes rather than no."""
+    """Whether `item` could leave the value `word`, from some state. May err only towards True."""
     if item.kind == OP_SET:
         return item.arg1 == word
     if item.kind == OP_CAS:
@@ -121,7 +122,7 @@ cdef bint acceptable(const Operation* op) noexcept nogil:
 
 
 cdef bint integers_in_range(const Operation* ops, const uint32_t* order, size_t count) noexcept nogil:
-    """No sum that the search can form leaves the range in which words are exact."""
+    """Whether every sum that the search can form stays in the range that a word holds exactly."""
     cdef int64_t most = 0
     cdef int64_t sums = 0
     cdef bint counts = False
@@ -152,10 +153,10 @@ cdef bint saw(Checker* c, int64_t value, int64_t last) noexcept nogil:
 
 cdef int prepare_unknown(Checker* c) noexcept nogil:
     """Sets horizon and twin of the unknown operations (reductions 3 and 4)."""
-    cdef int64_t any_value = BEFORE_ALL      # last return of those to which any value at all may be shown
-    cdef int64_t any_present = BEFORE_ALL    # ... any value but absence
+    cdef int64_t any_value = BEFORE_ALL      # the last return of an operation that could observe any value
+    cdef int64_t any_present = BEFORE_ALL    # the same, for any value but absence
     cdef int64_t any_text = BEFORE_ALL
-    cdef int64_t countable = BEFORE_ALL      # of unknown increments, which take every integer and absence
+    cdef int64_t countable = BEFORE_ALL      # the horizon due to unknown increments, which accept any integer or absence
     cdef bint increments = False
     cdef Item* item
     cdef int64_t before, left, horizon
@@ -199,7 +200,7 @@ cdef int prepare_unknown(Checker* c) noexcept nogil:
         if not item.unknown:
             continue
         if item.kind == OP_INCR:
-            horizon = NEVER  # another unknown increment can count on from it
+            horizon = NEVER  # another unknown increment can build on its result
         else:
             left = item.arg1 if item.kind == OP_SET else item.arg2 if item.kind == OP_CAS else word_absent()
             found = find_seen(c.seen.data, c.seen.size, left)
@@ -246,7 +247,7 @@ cdef int load_key(Checker* c, const Operation* ops, const uint32_t* order, size_
         if op.status == STATUS_FAIL:
             continue
         if op.status == STATUS_UNKNOWN and (op.kind == OP_GET or (op.kind == OP_CAS and op.arg1 == op.arg2)):
-            continue  # it changes nothing and tells nothing
+            continue  # it has no effect and observes nothing
         item.arg1 = op.arg1 if op.kind != OP_DEL else 0
         item.arg2 = op.arg2 if op.kind == OP_CAS else 0
         item.out = op.out
@@ -317,7 +318,7 @@ cdef inline uint64_t digest(const uint64_t* config, size_t size) noexcept nogil:
 
 
 cdef int remember(Checker* c, uint32_t* index) noexcept nogil:
-    """Keeps the configuration that stands at the end of `configs`: a `Remembered` code."""
+    """Memoise the configuration that was written just past the end of `configs`. Returns a `Remembered` code."""
     cdef size_t size = c.words + 2
     cdef size_t count = c.configs.size // size
     cdef uint64_t* fresh = c.configs.data + c.configs.size
@@ -407,7 +408,7 @@ cdef inline int place_observers(Checker* c, int64_t state, bint* any_placed) noe
 
 
 cdef bint hopeless(Checker* c, const Item* blocked, int64_t state) noexcept nogil:
-    """The value that `blocked` asks for is not there and no operation that is still to be placed could leave it."""
+    """Whether `blocked` needs a value that the key does not hold, and that no unplaced live operation could write."""
     cdef size_t w
     cdef uint64_t rest
     cdef const Item* item
@@ -431,7 +432,7 @@ cdef bint hopeless(Checker* c, const Item* blocked, int64_t state) noexcept nogi
 
 
 cdef inline bint may_place(Checker* c, const Item* item, int64_t state, bint unmet, int64_t* after) noexcept nogil:
-    """Reductions 2 and 4 on top of the model."""
+    """Whether `item` is legal in `state`, and reductions 2 and 4 allow placing it."""
     if (unmet and item.blind) or not legal(item, state, after):
         return False
     if item.unknown:
@@ -478,8 +479,10 @@ cdef int branch(Checker* c, const Item* blocked, int64_t state, bint unmet) noex
 
 
 cdef int walk(Checker* c, bint stop_at_furthest) noexcept nogil:
-    """Searches one key. With `stop_at_furthest` it repeats a failed search as far as the furthest dead end, so that
-    `path` and `result` tell what was reached."""
+    """Search one key.
+
+    With `stop_at_furthest`, repeat a failed search up to its furthest dead end, which `path` and `result` then describe.
+    """
     cdef int64_t state = word_absent()
     cdef int64_t after = 0
     cdef int64_t next_state = 0
@@ -627,7 +630,7 @@ cdef void checker_release(Checker* checker) noexcept nogil:
 
 
 cdef int checker_run(Checker* checker, const Operation* ops, size_t count) noexcept nogil:
-    """Checks a whole history: VIOLATION of the first key (by number) that has one, else UNDECIDED when any is."""
+    """Check a whole history. Returns VIOLATION for the lowest key that has one, else UNDECIDED if any key is undecided."""
     cdef size_t i, start
     cdef int verdict
     memset(<void*> &checker.result, 0, sizeof(Result))

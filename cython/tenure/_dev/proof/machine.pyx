@@ -1,10 +1,10 @@
-"""The built-in state machine: one register a key, and one session a client, so that a retried command takes effect once.
-With `Profile.store` it is the real store, whose leader decides (`decider.pxd`).
+"""The built-in state machine: one register per key, and one session per client, so that a retried command takes effect once.
+With `Profile.store`, the real store and evaluator replace it (`decider.pxd`).
 
-    session.operation = the last command of that client that took effect, session.result = what it answered
+    session.operation = the last command of that client that took effect, session.result = that command's result
 
-A client asks one thing at a time, so its session needs to remember one command. A user's own machines (`World.machines`)
-take the place of all this; what they answer is kept on their side, under the operation's number.
+A client has one request at a time, so its session needs to remember only one command. A user's state machines
+(`World.machines`) replace the registers and sessions. Their results stay in Python, under the operation's number.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -147,7 +147,7 @@ cdef bint machine_can_dump(const World* w) noexcept nogil:
 
 
 cdef Blob* machine_dump(World* w, Member* m) noexcept nogil:
-    """The number of registers, the registers, the sessions."""
+    """Serialize the state. The built-in format is the number of registers, the registers, and the sessions."""
     cdef uint64_t registers = m.registers.size
     cdef size_t head = sizeof(uint64_t), size
     cdef Blob* blob

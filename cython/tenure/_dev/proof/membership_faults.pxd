@@ -10,7 +10,7 @@ from tenure._dev.proof.raft.types cimport Configuration
 from tenure._dev.proof.world cimport Fault, Member, World
 
 cdef bint changes_decide(World* w, Fault* fault, const Configuration* c) noexcept nogil    # False: nothing to change now
-# Founding is on, and nothing that was acknowledged is lost with this member's disk, whatever else crashes.
+# Whether `m` may lose its disk: founding is on, and no acknowledged write would be lost, whatever else crashes.
 cdef bint changes_can_spare(World* w, const Member* m, const Member* leader) noexcept nogil
 # Replaces a voter that lost its disk: a spare becomes a learner, then takes its place in one joint change. Turns the
 # fault into that change. False: there is nothing to replace, or it cannot be done yet.

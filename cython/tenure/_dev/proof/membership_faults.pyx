@@ -1,5 +1,6 @@
-"""What an operator does to the membership: adds spare processes as learners or voters, promotes, demotes, removes, alone or
-several at once by a joint configuration, left automatically or by another order. Voters are never fewer than the profile says.
+"""Simulates an operator who changes the membership: adds spare processes as learners or voters, and promotes, demotes or
+removes members. Several changes at once go through a joint configuration, which ends automatically or by a further change. The
+number of voters never falls below `Profile.least_voters`.
 
 A removed process keeps running, as a real one may. It may be added again, with the log that it has.
 """
@@ -60,9 +61,9 @@ cdef bint changes_decide(World* w, Fault* fault, const Configuration* c) noexcep
     cdef uint64_t id, first = <uint64_t>random_below(rng, w.count)
     fault.direction = TRANSITION_AUTO
     if c.outgoing_count:
-        return True     # out of the joint configuration; refused where that happens by itself
+        return True     # leave the joint configuration; the core refuses if it leaves automatically
     if one_is_lost(w, c):
-        return False    # every other voter is needed until it is replaced
+        return False    # all other voters are needed until the lost one is replaced
     if random_below(rng, 100) < w.profile.joint_percent:
         wanted = 1 + <int32_t>random_below(rng, 3)
         fault.direction = TRANSITION_IMPLICIT if random_below(rng, 2) else TRANSITION_EXPLICIT
@@ -121,7 +122,7 @@ cdef bint changes_replace(World* w, Fault* fault, Member* leader) noexcept nogil
             fault.value = packed(CHANGE_ADD_VOTER, id) | packed(CHANGE_REMOVE, lost) << 8
             return True
     if c.learners_count:
-        return False    # it has not caught up
+        return False    # the learner has not caught up
     for i in range(w.count):
         if not w.members[i].wiped and w.members[i].alive and raft_is_blank(w.members[i].raft):
             fault.value = packed(CHANGE_ADD_LEARNER, <uint64_t>i + 1)

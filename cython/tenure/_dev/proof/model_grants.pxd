@@ -1,6 +1,6 @@
-"""What grants add to a member of the lease model (rules 13 to 16 in docs/internals/lease-safety.md).
+"""The lease model's helpers for grants (rules 13 to 16 in docs/internals/lease-safety.md).
 
-Pure functions of one member. `model_rules` has the steps that use them.
+They are pure functions of one member. `model_rules` has the steps that use them.
 """
 
 from libc.stdint cimport uint8_t

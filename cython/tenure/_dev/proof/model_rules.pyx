@@ -1,12 +1,11 @@
-"""The rules of the lease model: what may happen next in a state, and what must hold in every state.
+"""The rules of the lease model: the steps that a state allows, and the invariants of every state.
 
-Each `*_steps` function adds the successors that one rule allows; whatever may happen at some time may happen now, so delay is
-the choice to let something else happen first. A rule names the guard it keeps (`without(w, GAP_...)` is true where the guard is
-missing). The numbers H01 to H44 and "rule n" are those of docs/internals/lease-safety.md. What the model leaves out only
-ever forbids: pre-vote, check-quorum's stickiness and election timers may stop a member from campaigning or voting, never
-make it.
+Each `*_steps` function adds the successors that one rule allows. A step that may happen at some time may happen now, so a delay
+is modelled by taking another step first. A *gap* is a missing guard: a rule tests for it with `without(w, GAP_...)`. The
+numbers H01 to H44 and "rule n" are those of docs/internals/lease-safety.md. The model omits pre-vote, check-quorum's stickiness
+and election timers. That is safe, because they can only stop a member from campaigning or voting, never force it.
 
-Pure functions over plain structs: any thread, no allocation but the growth of `steps`, whose failure is the return value.
+These are pure functions over plain structs, for any thread. Only `steps` allocates, and the return value reports a failure.
 """
 
 from libc.stdint cimport uint8_t
@@ -100,7 +99,7 @@ cdef bint has_change_after(const Member* m, int index, int end) noexcept nogil:
 
 
 cdef Member* leader_of(State* s, int i, int term) noexcept nogil:
-    """Member `i` if it still leads `term`: only then is a message to it about that term of any use."""
+    """Return member `i` if it still leads `term`, else NULL. Replies of that term matter only while the member leads it."""
     if s.members[i].role == LEADER and s.members[i].term == term:
         return &s.members[i]
     return NULL
@@ -189,10 +188,13 @@ cdef void become_candidate(const World* w, Member* m, int i, int release_term) n
 
 
 cdef bint promise_forbids(const World* w, const Member* m, int candidate, int term, int release_term) noexcept nogil:
-    """Rule 4: no vote and no campaign but for the holder, or under the release of the term before, by its leader."""
+    """Rule 4: whether `m` must not vote for `candidate`, which is `m` itself in a campaign.
+
+    A promise allows a vote only for the promised leader, or for a candidate that the leader of the previous term released.
+    """
     if is_bound(m) and not without(w, GAP_H42_VOTE):    # rule 14
         return True
-    if m.promise == 0 or candidate + 1 == m.promise_holder:
+    if m.promise == 0 or candidate + 1 == m.promised_to:
         return False
     if release_term != 0 and term == release_term + 1 and m.promise_term <= release_term:
         return False
@@ -257,7 +259,7 @@ cdef void pass_time(const World* w, State* s, int i, int elapsed) noexcept nogil
 
 
 cdef void tick_steps(const World* w, const State* s, Steps* steps) noexcept nogil:
-    """One step of true time. Every clock that matters moves by one of the extremes of its rate."""
+    """Advance true time by one step. Each clock with a pending deadline runs at its slowest or its fastest rate."""
     cdef int speeds = 3 if without(w, GAP_H06) else 2     # H06: a member that counts ticks misses one
     cdef int total = 1, choice, rest, speed, i, code
     cdef bint running[MODEL_MEMBERS]
@@ -275,7 +277,7 @@ cdef void tick_steps(const World* w, const State* s, Steps* steps) noexcept nogi
             speed = rest % speeds
             rest //= speeds
             if speed != 0 and not running[i]:
-                break       # the same as slow
+                break       # this clock has no deadline, so the slow case covers it
             code |= speed << 2 * i
         else:
             n = successor(steps, s, TICK, code)
@@ -304,7 +306,7 @@ cdef void election_steps(const World* w, const State* s, int i, Steps* steps) no
             n = successor(steps, s, WIN, i)
             if n != NULL:
                 win(w, n, i)
-    if m.role != FOLLOWER:      # a reply from the future
+    if m.role != FOLLOWER:      # a reply with a higher term arrives
         for v in range(w.members):
             other = &s.members[v]
             if other.term > m.term:
@@ -314,14 +316,14 @@ cdef void election_steps(const World* w, const State* s, int i, Steps* steps) no
 
 
 cdef void vote_steps(const World* w, const State* s, int voter, int candidate, Steps* steps) noexcept nogil:
-    """The request is on its way for as long as the candidacy lasts; a grant, once made, may be counted at any later time."""
+    """A vote request stays in flight for the whole candidacy. A granted vote may be counted at any later time."""
     cdef const Member* v = &s.members[voter]
     cdef const Member* c = &s.members[candidate]
     cdef State* n
     if v.term > c.term or (v.term == c.term and (v.voted or v.role != FOLLOWER)):
         return
     if promise_forbids(w, v, candidate, c.term, c.release_term):
-        return      # and nothing else: neither term nor timer changes
+        return      # a refusal under a promise changes neither term nor timer
     if log_is_up_to_date(c, v):
         n = successor(steps, s, VOTE, voter, candidate)
         if n != NULL:
@@ -345,7 +347,7 @@ cdef void win(const World* w, State* n, int i) noexcept nogil:
 # ---------------------------------------------------------------------------------------------------------- replication
 
 cdef void broadcast_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
-    """The stamp is read before the message can be received (rule 1); no commit index above `applied` leaves (rule 6)."""
+    """The leader sends an append, stamped before sending (rule 1), with no commit index above `applied` (rule 6)."""
     cdef const Member* m = &s.members[i]
     cdef Broadcast* b
     cdef State* n
@@ -395,7 +397,7 @@ cdef void receive(const World* w, State* n, const Broadcast* b, int i, int term,
         if not (without(w, GAP_H18_LEARNER) and not is_voter(configuration(n, m), i)):
             # H08: without the guard the promise runs from a reading of the clock that is one step old.
             m.promise = larger(m.promise, promise_length(w) - (FAST if without(w, GAP_H08) else 0))
-            m.promise_holder = b.sender + 1
+            m.promised_to = b.sender + 1
             m.promise_term = term
     elif not without(w, GAP_H07):
         return      # the reply says that nothing was promised
@@ -422,13 +424,16 @@ cdef void accept_entries(const World* w, State* n, const Broadcast* b, int i, in
 
 
 cdef inline void save_commit(const World* w, Member* m) noexcept nogil:
-    """The commit index is not synced for its own sake, but it is on disk with whatever entries were written after it."""
-    if (w.gifts != 0 or w.change_kinds != 0) and not without(w, GAP_H17_DURABLE):     # nothing else depends on it
+    """The commit index has no sync of its own, but becomes durable with any entries that are written after it."""
+    if (w.gifts != 0 or w.change_kinds != 0) and not without(w, GAP_H17_DURABLE):     # only grants and changes depend on it
         m.durable_commit = m.commit
 
 
 cdef int last_to_commit(const World* w, const Member* m) noexcept nogil:
-    """Only what all holders of grants have received (rule 14), and no change of membership while there are any (rule 16)."""
+    """Return the last index that may be committed while grants are valid.
+
+    Every grant's holder must have received the entry (rule 14), and no change of membership may be committed (rule 16).
+    """
     cdef int index = m.length if without(w, GAP_H41_LATER) else smaller(m.length, received_by_holders(m))
     while is_bound(m) and has_change_after(m, m.commit, index) and not without(w, GAP_H44):
         index -= 1
@@ -447,7 +452,7 @@ cdef void leader_steps(const World* w, const State* s, int i, Steps* steps) noex
             n = successor(steps, s, REPLY, i, p)
             if n != NULL:
                 n.members[i].peers[p].until = larger(m.peers[p].until, m.peers[p].reply)
-                n.members[i].peers[p].reply = 0     # a second time it would say nothing new
+                n.members[i].peers[p].reply = 0     # a duplicate of the reply would change nothing
     index = last_to_commit(w, m)
     while index > m.commit and entry_term(m.log[index - 1]) == m.term:
         acknowledged = 1 << i
@@ -519,12 +524,12 @@ cdef void switch_configuration(const World* w, State* n, int i) noexcept nogil:
 # ------------------------------------------------------------------------------------------------ withdrawal and release
 
 cdef inline bint may_release(const World* w, const Member* m) noexcept nogil:
-    """Rule 16: grants rest on the promises."""
+    """Rule 16: a leader releases no promise while one of its grants is valid, because grants rest on the promises."""
     return not is_bound(m) or without(w, GAP_H37)
 
 
 cdef void step_down_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
-    """Check-quorum, a stalled disk, a graceful stop; the last two tell a voter that it may take over."""
+    """A leader steps down, for check-quorum, a stalled disk or a graceful stop. The last two send TimeoutNow to a voter."""
     cdef const Member* m = &s.members[i]
     cdef State* n
     cdef int target
@@ -565,7 +570,10 @@ cdef void transfer_steps(const World* w, const State* s, int i, Steps* steps) no
 
 
 cdef void abort_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
-    """The target did not take over in time. The term is over for its leases: the leader opens the next one itself (H03)."""
+    """Abort a transfer whose target did not take over in time.
+
+    The leader gets no further lease in this term, so it campaigns for the next term itself (H03).
+    """
     cdef const Member* m = &s.members[i]
     cdef State* n
     if without(w, GAP_H03_RESUME) or without(w, GAP_H03_WORD):
@@ -612,12 +620,12 @@ cdef void restart_steps(const World* w, const State* s, int i, Steps* steps) noe
     r.word = r.late = 0
     r.late_current = False
     memset(r.given, 0, sizeof(r.given))
-    if r.grant_copy and without(w, GAP_H39):    # after a reboot, the former reading may be one of the future
+    if r.grant_copy and without(w, GAP_H39):    # after a reboot, the old clock reading may lie in the future
         r.grant_copy = 2 * promise_length(w)
     r.commit = m.durable_commit
     r.applied = 0
     r.promise = promise_length(w) if m.bound_durable and not without(w, GAP_H04_WAIT) else 0
-    r.promise_holder = 0
+    r.promised_to = 0
     r.promise_term = m.term
     if n.reader and n.reader_at == i:
         n.reader = n.reader_at = n.reader_floor = n.reader_index = 0
@@ -632,7 +640,7 @@ cdef void bound_steps(const World* w, const State* s, int i, Steps* steps) noexc
 
 
 cdef void forget_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
-    """A member forgets its leader. Its promise stays, unless it is tied to that (H05)."""
+    """A member forgets its leader. Its promise stays in force, unless guard H05 is missing."""
     cdef State* n
     if without(w, GAP_H05) and s.members[i].promise and s.members[i].role == FOLLOWER:
         n = successor(steps, s, FORGET, i)
@@ -641,7 +649,7 @@ cdef void forget_steps(const World* w, const State* s, int i, Steps* steps) noex
 
 
 cdef void late_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
-    """An extension computed now and made later, as a coordinator over another engine does (H20)."""
+    """Compute a lease extension now and publish it later, as a coordinator over another engine does (H20)."""
     cdef const Member* m = &s.members[i]
     cdef int until = derived_lease(w, s, i)
     cdef State* n
@@ -674,7 +682,7 @@ cdef void propose(const World* w, const State* s, int i, Kind kind, int change, 
 
 
 cdef void membership_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
-    """A change is proposed only when the former one is applied here (H17)."""
+    """The leader proposes a change of membership, but only after it has applied the previous change (H17)."""
     cdef const Member* m = &s.members[i]
     cdef LogEntry c = s.base
     cdef unsigned int all_members = (1u << w.members) - 1
@@ -727,7 +735,7 @@ cdef void wipe_steps(const World* w, const State* s, int i, Steps* steps) noexce
 # ---------------------------------------------------------------------------------------------------------------- grants
 
 cdef bint may_give(const World* w, const State* s, int i, int p) noexcept nogil:
-    """Rule 13, and rule 16 for changes of membership."""
+    """Whether leader `i` may give member `p` a grant: rule 13, and rule 16 for changes of membership."""
     cdef const Member* m = &s.members[i]
     cdef LogEntry c = configuration(s, m)
     if p == i or not holds_one(learners_of(c) if w.only_learners_hold else everybody(c), p):
@@ -742,7 +750,10 @@ cdef bint may_give(const World* w, const State* s, int i, int p) noexcept nogil:
 
 
 cdef void give_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
-    """The holder's reading, the leader's and the arrival are one instant. A delay would only shorten the holder's time."""
+    """The leader gives a grant.
+
+    Both clock readings and the grant's arrival happen in one instant, because a delay would only shorten the holder's time.
+    """
     cdef const Member* m = &s.members[i]
     cdef int length = m.word + (promise_length(w) if without(w, GAP_H36) else 0), p
     cdef State* n
@@ -781,7 +792,7 @@ cdef void holder_steps(const World* w, const State* s, int i, Steps* steps) noex
 # ------------------------------------------------------------------------------------------------------------ the reader
 
 cdef void reader_steps(const World* w, const State* s, Steps* steps) noexcept nogil:
-    """One call of the fence at a time (rule 7): it begins, checks the word, loads the applied index, and returns it."""
+    """One read at a time (rule 7): the call begins, checks the lease word, loads the applied index, and returns that index."""
     cdef bint check_first = without(w, GAP_H11)     # one check serves calls that began after it
     cdef bint load_first = without(w, GAP_H21)      # the index is loaded before the word
     cdef State* n
@@ -845,7 +856,7 @@ cdef void settle(const World* w, State* s) noexcept nogil:
         if m.word == 0:
             m.word_term = 0
         if m.promise == 0:
-            m.promise_holder = m.promise_term = 0
+            m.promised_to = m.promise_term = 0
         if m.late == 0:
             m.late_term = 0
             m.late_current = False

@@ -1,12 +1,12 @@
-"""Every state of the lease model, breadth first, so that the first state found to break an invariant is one of the nearest.
+"""Visits every state of the lease model, breadth first, so that the first violation found has a shortest trace.
 
-States that differ by the members' names alone are one: the least of the packed forms of a state, over the orders of its
-members, stands for all. A state once seen is remembered by a 64-bit fingerprint of that form, and by the record of the state
-it came from; only the two levels at the edge of the search are kept whole. Two states with one fingerprint would hide one
-of them: among n states that has a probability below n^2 / 2^65, which `collision_probability` tells.
+States that differ only in the members' names count as one. Their canonical form is the least packed form over all orders of the
+members. For each state, the search keeps a 64-bit fingerprint of that form and the record number of the parent state. Only the
+current level and the next are kept in full. If two states had the same fingerprint, the search would skip one. Among n states,
+the probability of that is below n^2 / 2^65 (`collision_probability`).
 
-One thread at a time; no GIL and no Python object inside `advance`. A search owns its tables and nothing else. It never
-guesses: without memory it raises.
+One thread at a time may use a search. `advance` runs without the GIL and without Python objects. A search owns only its tables.
+It never guesses: without memory it raises.
 """
 
 cimport cython
@@ -94,7 +94,7 @@ cdef uint8_t* put_member(uint8_t* out, const World* w, const Member* m, const Or
     out[3] = o.mask[m.grants] | m.release_term << 4 | m.word_term << 6
     out[4] = m.own_index | m.late_term << 4 | m.late_current << 6
     out[5] = m.promise
-    out[6] = (0 if m.promise_holder == 0 else o.position[m.promise_holder - 1] + 1) | m.promise_term << 4
+    out[6] = (0 if m.promised_to == 0 else o.position[m.promised_to - 1] + 1) | m.promise_term << 4
     out[7] = m.word
     out[8] = m.late
     out = put_log(out + 9, m.log, m.length, o)
@@ -121,7 +121,7 @@ cdef const uint8_t* get_member(const uint8_t* packed, const World* w, Member* m)
     m.commit, m.applied = packed[2] & 15, packed[2] >> 4
     m.grants, m.release_term, m.word_term = packed[3] & 15, packed[3] >> 4 & 3, packed[3] >> 6
     m.own_index, m.late_term, m.late_current = packed[4] & 15, packed[4] >> 4 & 3, packed[4] >> 6
-    m.promise, m.promise_holder, m.promise_term = packed[5], packed[6] & 15, packed[6] >> 4
+    m.promise, m.promised_to, m.promise_term = packed[5], packed[6] & 15, packed[6] >> 4
     m.word = packed[7]
     m.late = packed[8]
     packed = get_log(packed + 9, m.log, m.length)
@@ -205,7 +205,7 @@ cdef uint64_t fingerprint(const uint8_t* packed, size_t size) noexcept nogil:
 
 
 cdef tuple entry_seen(LogEntry e):
-    """Its term, and the masks of voters, outgoing voters and learners when it is a change."""
+    """Decode a log entry: its term and, for a change, the masks of voters, outgoing voters and learners."""
     if is_change(e):
         return entry_term(e), voters_of(e), outgoing_of(e), learners_of(e)
     return (entry_term(e),)
@@ -234,7 +234,7 @@ cdef dict snapshot(const World* w, const State* s):
                 "lease": s.members[i].word,
                 "lease_term": s.members[i].word_term,
                 "promise": s.members[i].promise,
-                "promise_holder": s.members[i].promise_holder - 1,
+                "promise_holder": s.members[i].promised_to - 1,
                 "promise_term": s.members[i].promise_term,
                 "grant": s.members[i].grant,
                 "given": [s.members[i].given[p].left for p in range(w.members)],
@@ -291,21 +291,21 @@ cdef uint64_t nameless(const Member* m) noexcept nogil:
 
 @cython.final
 cdef class Search:
-    """One world, its guards or the lack of some, and all its states."""
+    """A search over all states of one world, with all guards or with some missing."""
     cdef World w
     cdef Order orders[MAX_ORDERS]
     cdef int orders_count
-    cdef Vec[uint64_t] prints           # of every state found, in the order in which they were found
-    cdef Vec[uint32_t] parents          # the record of the state that it was found from
+    cdef Vec[uint64_t] prints           # the fingerprint of every state, in order of discovery
+    cdef Vec[uint32_t] parents          # for each state, the record number of its parent
     cdef uint64_t* slots                # the same fingerprints as a hash table: open addressing, 0 is an empty slot
     cdef size_t slots_mask
-    cdef Vec[uint8_t] frontier          # packed states, each after its size in two bytes, of this level
-    cdef Vec[uint8_t] found             # and of the next
-    cdef size_t frontier_at             # the next to expand
-    cdef size_t record_at               # and its record
+    cdef Vec[uint8_t] frontier          # this level's packed states, each preceded by its size in two bytes
+    cdef Vec[uint8_t] found             # the same for the next level
+    cdef size_t frontier_at             # the offset in `frontier` of the next state to expand
+    cdef size_t record_at               # that state's record number
     cdef size_t level_end               # the first record of the next level
     cdef Steps steps                    # the successors of the state that is being expanded
-    cdef Vec[uint64_t] step_prints      # and their fingerprints; 0 for what leads back to it
+    cdef Vec[uint64_t] step_prints      # their fingerprints; 0 for a step that changes nothing
     cdef readonly int depth
     cdef uint64_t fired[KIND_COUNT]
     cdef uint64_t expanded, leased
@@ -473,7 +473,7 @@ cdef class Search:
         if not self.step_prints.reserve(self.steps.found.size):
             self.no_memory = True
             return
-        for i in range(self.steps.found.size):    # the table is larger than any cache: ask for all slots first
+        for i in range(self.steps.found.size):    # the table is larger than any cache, so prefetch all slots first
             step = &self.steps.found.data[i]
             self.step_prints.data[i] = 0
             if memcmp(&step.state, &s, sizeof(State)) != 0:
@@ -523,7 +523,7 @@ cdef class Search:
 
     @property
     def leased_states(self):
-        """In how many of the states expanded some member has a valid lease."""
+        """The number of expanded states in which some member has a valid lease."""
         return self.leased
 
     @property

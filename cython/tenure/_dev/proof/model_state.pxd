@@ -1,10 +1,10 @@
-"""What a state of the lease model consists of: plain structs, compared and hashed byte by byte. No code.
+"""The state of the lease model: plain structs, compared and hashed byte by byte. This module has no code.
 
 The model is written from the rules, not from the core. `docs/internals/model.md` explains what it abstracts.
 
-No field holds an instant. A deadline is the time left on the clock of the member that waits for it, or 0 once it has
-passed. One step of true time advances each clock by SLOW or FAST, the extremes for a rate error of r = 1/8. A promise
-lasts `steps` times FAST, so a lease lasts `steps` times SLOW: D (1 - r) / (1 + r).
+No field holds an instant. A deadline is the time left on the clock of the member that waits for it, or 0 once it has passed.
+One step of true time advances each clock by SLOW or FAST, the extremes for a rate error of r = 1/8. A promise lasts `steps`
+times FAST, so a lease lasts `steps` times SLOW: D (1 - r) / (1 + r).
 
 Members are numbered from 0, and a set of them is a bit mask. A field that may be empty holds the number plus one.
 """
@@ -19,8 +19,8 @@ cdef enum:
     MODEL_LOG = 5
     SLOW = 7
     FAST = 9
-    ENDLESS = 255       # a lease without an end, which only a gap can grant
-    UNLIMITED = 15      # a budget that is not spent
+    ENDLESS = 255       # a lease that never expires, which needs a missing guard
+    UNLIMITED = 15      # a budget that never runs out
 
 cdef enum Role:
     FOLLOWER
@@ -69,7 +69,7 @@ cdef enum Gap:          # one bit each: the guard that is missing
     GAP_H43
     GAP_H44
 
-cdef enum Change:       # one bit each: the changes of membership that a world knows
+cdef enum Change:       # one bit each: the changes of membership that a world allows
     CHANGE_REMOVE           # a voter leaves
     CHANGE_ADD              # an outsider becomes a voter
     CHANGE_PROMOTE          # a learner becomes a voter
@@ -78,7 +78,7 @@ cdef enum Change:       # one bit each: the changes of membership that a world k
     CHANGE_JOINT_GROW       # jointly, to every member
     CHANGE_JOINT_SWAP       # jointly, an outsider for a voter
 
-cdef enum Kind:         # of a step from a state to the next; a, b and c of `Action` are what the comment says
+cdef enum Kind:         # the kind of a step; the comments explain a to d of `Action`, where a is usually the member
     START                   # the initial state
     TICK                    # a: two bits a member: 0 slow, 1 fast, 2 not at all
     CAMPAIGN                # a
@@ -86,26 +86,26 @@ cdef enum Kind:         # of a step from a state to the next; a, b and c of `Act
     REFUSE                  # a hears b's higher term and refuses its vote
     WIN                     # a
     LEARN                   # a hears of b's higher term
-    STEP_DOWN               # a, released to b - 1 unless 0
+    STEP_DOWN               # a steps down; unless b is 0, a sends TimeoutNow to member b - 1
     BROADCAST               # a; b: the commit index is left out
-    RECEIVE                 # a, of term b, c entries; d: it promises
-    REPLY                   # a gets b's
+    RECEIVE                 # a receives c entries of term b's append; d: whether a promises
+    REPLY                   # a receives b's reply
     COMMIT                  # a, up to b
     APPLY                   # a applies b
     WRITE                   # a
     TRANSFER                # a to b
     ABORT                   # a
-    TIMEOUT_NOW             # a gets that of term b
+    TIMEOUT_NOW             # a receives the TimeoutNow of term b
     RESTART                 # a
     PERSIST                 # a: the bound of its promises is durable
     PROPOSE                 # a; b: the change, c: its member
     LEAVE                   # a
     FORGET                  # a
-    CAPTURE                 # a
-    COMPLETE                # a
+    CAPTURE                 # a computes a lease extension
+    COMPLETE                # a publishes that extension
     CALL                    # a read begins; a: where
-    CHECK                   # it checks the word
-    LOAD                    # it loads the applied index
+    CHECK                   # the read checks the lease word
+    LOAD                    # the read loads the applied index
     WIPE                    # a
     GIVE                    # a gives b a grant
     CLEAR                   # a clears its grant word, and b learns of that
@@ -117,21 +117,21 @@ cdef enum Invariant:
     TWO_LEASES              # never two members with a valid lease
     COMMIT_UNDER_LEASE      # never a committed entry of a higher term while a lower term's lease is valid
     HOLDER_BEHIND           # a valid lease's holder has applied whatever was applied, acknowledged or shown
-    STALE_READ              # what a read returns is at least what was shown when it was called
-    DIVERGENCE              # Raft: one entry an index, and none that was committed is lost
+    STALE_READ              # a read returns at least the index that any member had applied when the read began
+    DIVERGENCE              # Raft: one entry per index, and no committed entry is lost
     GRANT_BEHIND            # the holder of a valid grant has received whatever was applied anywhere
 
 # An entry of the log: bits 0-2 its term, bit 3 set for a change of membership, then three masks of four bits each: voters,
-# outgoing voters (joint when not empty), learners. A configuration is such an entry; that of the beginning is of term 0.
+# outgoing voters (joint when not empty), learners. A configuration is such an entry, and the initial one has term 0.
 ctypedef uint16_t LogEntry
 
-ctypedef struct Peer:       # a leader's view of one member, all of it of the leader's own term
-    uint8_t match           # entries the member has acknowledged, the acknowledgement perhaps still on its way
-    uint8_t reply           # left of the lease that the reply on its way allows
-    uint8_t until           # left of the lease that the replies received allow
+ctypedef struct Peer:       # a leader's view of one member, in the leader's current term
+    uint8_t match           # entries that the member has acknowledged; the acknowledgement may still be in flight
+    uint8_t reply           # lease time left by the reply in flight
+    uint8_t until           # lease time left by the replies received
 
 ctypedef struct Given:      # a grant as its giver records it; no change of role ends it
-    uint8_t left            # of the time for which it binds the giver; 0 = there is none
+    uint8_t left            # time left in which the grant binds the giver; 0 = no grant
     uint8_t received        # entries that its holder has reported
 
 ctypedef struct Member:
@@ -139,8 +139,8 @@ ctypedef struct Member:
     uint8_t term
     uint8_t voted           # in this term, for any candidate
     uint8_t length          # of the log
-    uint8_t durable_commit  # what is certain to be found after a crash
-    uint8_t bound_durable   # the bound of what it promises (H04)
+    uint8_t durable_commit  # the commit index that is certain to survive a crash
+    uint8_t bound_durable   # whether the bound on its promises is durable (H04)
     LogEntry log[5]
     # In memory, lost by a restart
     uint8_t commit
@@ -152,38 +152,39 @@ ctypedef struct Member:
     uint8_t cleared         # leader: the word was cleared for the rest of the term
     uint8_t transferring    # leader: TimeoutNow has left
     Peer peers[4]           # leader
-    uint8_t promise         # left of it
-    uint8_t promise_holder  # plus one
+    uint8_t promise         # time left of the promise
+    uint8_t promised_to  # the promised leader, plus one
     uint8_t promise_term
-    uint8_t word            # left of the lease: valid while not 0
+    uint8_t word            # time left of the lease, which is valid while this is not 0
     uint8_t word_term
-    uint8_t late            # left of an extension computed and not yet made (H20)
+    uint8_t late            # time left of an extension that is computed but not yet published (H20)
     uint8_t late_term
-    uint8_t late_current    # the word's generation is still the one it was computed under
+    uint8_t late_current    # the word's generation has not changed since the extension was computed
     Given given[4]
-    uint8_t grant           # left of its own grant: valid while not 0
-    uint8_t grant_copy      # left of a grant that may arrive again; with every guard it would be ignored
+    uint8_t grant           # time left of this member's own grant, which is valid while this is not 0
+    uint8_t grant_copy      # time left of a grant that may arrive again; ignored unless a guard is missing
 
-ctypedef struct Broadcast:  # the latest append of one term's leader: delivered to any of its receivers, at any later time, in
-    uint8_t sent            # any part, any number of times, or never
+# The latest append of one term's leader. Each recipient may get any prefix of it, at any later time, repeatedly or never.
+ctypedef struct Broadcast:
+    uint8_t sent
     uint8_t sender
     uint8_t recipients
     uint8_t length
     uint8_t commit
-    uint8_t stamp           # left of the lease that a promise in answer to it allows
+    uint8_t stamp           # lease time left if a recipient answers this append with a promise
     LogEntry log[5]
 
 ctypedef struct State:
     Member members[4]
     Broadcast broadcasts[3]     # of term i + 1
     uint8_t timeout_now[3]      # of term i + 1: its receivers; delivered at any later time, or never
-    LogEntry base               # the configuration of the beginning
+    LogEntry base               # the initial configuration
     uint8_t writes, restarts, transfers, changes            # how many more there may be
     uint8_t gifts               # how many more grants there may be
     uint8_t reader, reader_at, reader_floor, reader_index   # one call of the fence: phase 0 none, 1 begun, 2 half done
     # Ghost state, which no member can see
     uint8_t shown               # the highest index that any member ever applied
-    uint8_t stale               # a read returned less than was shown when it was called
+    uint8_t stale               # a read returned an index below `shown` as of the read's start
     uint8_t diverged            # two entries at one index were committed
     uint8_t chosen_length       # every entry that a leader ever knew to be committed
     LogEntry chosen[5]

@@ -20,4 +20,4 @@ cdef void monitor_lease_read(World* w, Member* m) noexcept nogil
 cdef void monitor_restart(World* w, Member* m) noexcept nogil
 cdef void violate(World* w, int kind, const Member* m, uint64_t other, uint64_t a, uint64_t b) noexcept nogil
 cdef uint64_t command_operation(const Entry* entry) noexcept nogil
-cdef void monitor_transfer(World* w, Member* m, uint64_t target) noexcept nogil     # it has begun
+cdef void monitor_transfer(World* w, Member* m, uint64_t target) noexcept nogil     # a transfer of leadership has begun

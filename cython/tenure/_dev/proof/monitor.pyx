@@ -1,19 +1,19 @@
-"""What must hold at every step, whatever happens.
+"""The invariants that must hold at every step, under any faults.
 
 Leases (checked at every true instant):
-    1. never two members with a valid lease;
-    2. never an entry of a higher term known to be committed by any member while a lower term's lease is valid;
-    3. a valid lease's holder has applied whatever any state machine has applied (hence: acknowledged or shown).
-What a reader does with them: a read is served from a lease only where 3 holds.
-Grants: the holder of a valid grant has received whatever any state machine has applied, and its readers know that.
-Raft: one leader a term; every member commits and applies the same entries in the same order; a new leader has every entry
-known to be committed; a leader commits only what a majority has on disk; a member's promise never shrinks.
-A ReadIndex read is answered with an index that covers what any member had applied when it was asked for.
-Rule 6: while leases are asked for, no message carries a commit index above its sender's applied index.
-Rule 12: a member has applied whatever any member had applied before its clock showed `fresh_ns`.
+    1. no two members have a valid lease;
+    2. while a lease is valid, no member knows an entry of a higher term to be committed;
+    3. a valid lease's holder has applied every entry that any member has applied (hence: acknowledged or shown).
+Lease reads: a member serves a read from a lease only if it meets condition 3.
+Grants: a valid grant's holder has received every entry that any member has applied, and its readers see that last index.
+Raft: one leader a term; every member commits and applies the same entries in the same order; a new leader has every entry known
+to be committed; a leader commits only what a majority has on disk; a member's promise never shrinks.
+ReadIndex: a read's index covers every entry that any member had applied when the read began.
+Rule 6: while leases are enabled, no message carries a commit index above its sender's applied index.
+Rule 12: a member has applied every entry that any member had applied before this member's clock showed `fresh_ns`.
 
-The monitor sees all members at once, their disks and true time, which no member can. It never steers the run: with the
-monitor switched off the same seed gives the same history, so that a history alone can be shown to expose a fault.
+The monitor sees all members at once, their disks and true time, which no member can. It never steers the run: with the monitor
+switched off, the same seed gives the same history. So a test can show that the history alone exposes a fault.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -92,7 +92,7 @@ cdef uint64_t command_operation(const Entry* entry) noexcept nogil:
     cdef uint64_t nonce
     cdef Configuration founders
     if founding_decode(entry, &nonce, &founders) == OK:
-        return nonce >> 1      # another group begins otherwise
+        return nonce >> 1      # so the first entries of two separately founded groups differ
     if entry.kind != 0 or entry.data == NULL or entry.data.size < sizeof(Command):
         return 0
     memcpy(&command, entry.data.bytes(), sizeof(Command))
@@ -117,7 +117,7 @@ cdef void monitor_commit(World* w, Member* m) noexcept nogil:
     cdef const Entry* entry
     cdef Committed record
     cdef uint64_t index, operation
-    # What lies at or below the offset came with a snapshot, which monitor_install compared.
+    # Entries at or below the offset came with a snapshot, which `monitor_install` has checked.
     for index in range(max(m.seen_committed, r.log.offset) + 1, r.log.committed + 1):
         entry = entry_at(r, index)
         if entry == NULL:
@@ -147,19 +147,19 @@ cdef void monitor_commit(World* w, Member* m) noexcept nogil:
 
 cdef bint majority_holds(
         const World* w, const uint64_t* voters, int32_t voters_count, uint64_t index, uint64_t term) noexcept nogil:
-    """Whether the disks of a majority of them hold the entry; none hold it where there are no voters.
+    """Whether the disks of a majority of `voters` hold the entry. True if there are no voters.
 
-    A disk that was lost may have held it until just now: its acknowledgement was on its way.
+    A wiped disk counts as holding the entry, because its acknowledgement may have been in flight when the disk was lost.
     """
     cdef const Member* one
-    cdef int32_t i, holders = 0
+    cdef int32_t i, copies = 0
     for i in range(voters_count):
         one = &w.members[voters[i] - 1]
         if index <= one.durable_offset or (one.wiped and one.durable.size == 0):
-            holders += 1
+            copies += 1
         elif index - one.durable_offset <= one.durable.size:
-            holders += one.durable.data[index - one.durable_offset - 1].term == term
-    return voters_count == 0 or 2 * holders > voters_count
+            copies += one.durable.data[index - one.durable_offset - 1].term == term
+    return voters_count == 0 or 2 * copies > voters_count
 
 
 cdef void monitor_stability(World* w, Member* m) noexcept nogil:
@@ -332,7 +332,10 @@ cdef bint awaits_holder(const Raft* r) noexcept nogil:
 
 
 cdef void monitor_grants(World* w) noexcept nogil:
-    """The share of the time in which commits wait for holders counts once the run is long enough for pauses to grow."""
+    """Check every grant, and the share of time in which commits wait for the holders of grants.
+
+    The share is taken of at least `SETTLED_NS`, because the pauses in granting need that long to grow.
+    """
     cdef int32_t i
     w.awaited_ns += w.now_ns - w.monitored_ns if w.awaits_holder else 0
     w.monitored_ns = w.now_ns

@@ -1,9 +1,9 @@
 """The simulated network. Each message's fate is drawn when it is sent, and random delays reorder messages. A held message
-arrives seconds later. A blocked direction loses everything sent into it.
+arrives seconds later. A blocked direction loses every message. A slow direction delivers messages late.
 
-A message's random draws depend on its link and its number there alone. A replay applies only the recorded fates. Each hits the
-first message of the recorded type that leaves on the recorded link at the recorded time or later, so that it is the same one
-even when other messages are left out.
+A message's random draws depend only on its link and its sequence number on that link. A replay applies only the recorded fates.
+Each fate hits the first message of the recorded type that leaves on the recorded link at the recorded time or later. So a fate
+still hits the same message when the replay omits other messages.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -132,10 +132,12 @@ cdef void network_send(World* w, Member* m, Message* message) noexcept nogil:
         recorded_fate(w, m.at, to, message, &fate)
     else:
         drawn_fate(w, m.at, to, message, &rng, &fate)
-    if fate.what & FATE_DROPPED or w.blocked_from_ns[m.at][to] <= w.now_ns < w.blocked_until_ns[m.at][to]:
+    if fate.what & FATE_DROPPED or network_is_blocked(w, m.at, to):
         count(w, COUNT_DROPPED)
         message_release(message)
         return
+    delay += max(<int64_t>0, w.slow_until_ns[m.at][to] - w.now_ns)
+    again += max(<int64_t>0, w.slow_until_ns[m.at][to] - w.now_ns)
     if fate.what & FATE_HELD:
         count(w, COUNT_HELD)
         delay += fate.held_ns
@@ -143,6 +145,19 @@ cdef void network_send(World* w, Member* m, Message* message) noexcept nogil:
         count(w, COUNT_DUPLICATED)
         in_flight(w, to, message_copy(message), again, number)
     in_flight(w, to, message_take(message), delay, number)
+
+
+cdef bint network_is_blocked(const World* w, int32_t from_, int32_t to) noexcept nogil:
+    return w.blocked_from_ns[from_][to] <= w.now_ns < w.blocked_until_ns[from_][to]
+
+
+cdef void network_slow(World* w, int32_t from_, int32_t to, int64_t until_ns) noexcept nogil:
+    if from_ != to:
+        w.slow_until_ns[from_][to] = max(w.slow_until_ns[from_][to], until_ns)
+
+
+cdef bint network_progresses(const World* w, int32_t from_, int32_t to) noexcept nogil:
+    return w.now_ns < w.slow_until_ns[from_][to] and not network_is_blocked(w, from_, to)
 
 
 cdef void network_block(World* w, int32_t from_, int32_t to, int64_t from_ns, int64_t until_ns) noexcept nogil:

@@ -1,17 +1,16 @@
-"""Watchers, lock holders and tellers of a bank in worlds with a store: what they are told must be the same for all.
+"""Watchers, lock holders and bank tellers, in worlds with a store. Their observations must agree.
 
-    watchers    follow the changes at one member, and resume at another: every write that they are
-                told is the same for all of them, none is left out and none comes twice
-    holders     want one lock, which never ends by itself, hold it for a while and give it back, and ask again if the
-        outcome is unknown: never do two hold it, and each later holder gets a
-                higher token
-    tellers     move money between accounts by transactions, over what they have read at any member: no committed state of
-                any member ever has another total
+- Watchers follow the changes at one member, and resume at another. All watchers must see the same writes, with no gap and no
+  duplicate.
+- Holders compete for one lock that never expires. Each holds the lock for a while and releases it, and retries a request whose
+  outcome is unknown. No two may hold the lock at once, and each later holder must get a higher token.
+- Tellers move money between accounts, in transactions based on balances read at any member. The total must be the same in every
+  committed state of every member.
 """
 
 from libc.stdint cimport int64_t
 
 from tenure._dev.proof.world cimport Member, World
 
-# Each observer of this member that has something to do does it.
+# Lets randomly chosen observers take their next step at this member.
 cdef void observers_step(World* w, Member* m, int64_t now_ns) noexcept nogil

@@ -15,7 +15,7 @@ from tenure._dev.proof.world cimport (
     COUNT_LOCKS, COUNT_MOVED, COUNT_WATCHED, HOLDERS, VIOLATION_BANK, VIOLATION_LOCK, VIOLATION_WATCHER, WATCHERS, Holder,
     Watcher, count, random_below, random_next,
 )
-from tenure._host.waiter cimport CLAIM_TAKEN, Caller, Completion
+from tenure._host.state.waiter cimport PHASE_TAKEN, Caller, Completion
 from tenure._store.locks cimport LOCK_GIVE_BACK, LOCK_TAKE
 from tenure._store.machine cimport LANGUAGE_LOCK, LANGUAGE_TRANSACTION
 from tenure._store.state.effects cimport key_find
@@ -28,11 +28,11 @@ from tenure._store.tree.versions cimport versions_pin, versions_unpin
 from tenure._store.views.journal cimport JOURNAL_GONE, JOURNAL_READ, Journal, JournalCode, Record, journal_read
 from tenure._store.views.journal_summary cimport SUMMARY, atomic_write_bytes
 
-import tenure._store.locks  # no-cython-lint: the store knows them then
+import tenure._store.locks  # no-cython-lint: the import registers these requests with the store
 import tenure._store.transaction  # no-cython-lint
 
 cdef enum:
-    REST = 0                    # what a holder is doing, or what it asks for
+    REST = 0                    # values of `Holder.does`, besides LOCK_TAKE and LOCK_GIVE_BACK
     HOLDS = 4
     FOR_EVER_MS = 0x10000000000000
     TIMEOUT_MS = 300
@@ -86,7 +86,7 @@ cdef void answered(
         return
     mine = &a.world.holders[a.holder]
     mine.asks = False
-    if code == OUTCOME_OK and value != NULL:        # otherwise it retries, which is harmless for the same holder
+    if code == OUTCOME_OK and value != NULL:        # otherwise the holder retries, which is harmless
         r.at = value.bytes()
         r.end = r.at + value.size
         r.bad = False
@@ -109,7 +109,7 @@ cdef void ask(World* w, Member* m, int32_t holder, Blob* request, int64_t now_ns
         free(a)
         return
     a.completion.done = answered
-    a.completion.claim = CLAIM_TAKEN
+    a.completion.phase = PHASE_TAKEN
     a.world = w
     a.member = m
     a.holder = holder
@@ -167,7 +167,7 @@ cdef void compare_change(World* w, const Member* m, uint64_t before, uint64_t se
 
 
 cdef void compare_record(World* w, const Member* m, const Record* record) noexcept nogil:
-    """Members cut their records differently, and only some leave out the writes that concern no watcher."""
+    """Compare a record write by write: members group writes differently, and only some omit the unwatched ones."""
     cdef const char* at = record.entry.data + 1
     cdef const char* end = record.entry.data + record.size
     cdef uint64_t version, size = 0
@@ -199,7 +199,7 @@ cdef void watcher_step(World* w, const Member* m, Watcher* mine) noexcept nogil:
             continue                    # already seen at another member
         if mine.follows and record.before != mine.version:
             violate(w, VIOLATION_WATCHER, m, 0, record.before, mine.version)
-        mine.follows = True             # what was not known here any more was left out by name
+        mine.follows = True             # a gap is allowed only before the first record read at this member
         compare_record(w, m, &record)
         mine.version = record.behind
     if code == JOURNAL_GONE:

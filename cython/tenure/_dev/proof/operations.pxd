@@ -1,11 +1,11 @@
-"""Client operations: their rows in the history, and answers on their way back. It owns the history."""
+"""Client operations: their rows in the history, and the delivery of their answers. This module owns the history."""
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
 
 from tenure._dev.proof.world cimport Member, World
 
-# An answer leaves for the client that waits for `operation`; it may get lost, which makes a write's outcome unknown.
-# `attempt`: which one is answered, where an answer to another is not to be heard; 0 = it does not matter.
+# Sends an answer to the client that waits for `operation`. The answer may be lost, which makes a write's outcome unknown.
+# `attempt` names the attempt that is answered: the client accepts only the answer to its last one. 0 = any attempt.
 cdef void operation_answer(
     World* w, const Member* m, int64_t operation, uint8_t status, int64_t out, uint8_t attempt=*) noexcept nogil
 # The client learned the outcome, or gave up. False when it no longer waits for this operation.

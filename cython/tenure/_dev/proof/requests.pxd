@@ -1,4 +1,4 @@
-"""What reaches a member's process from its clients and its coordinators."""
+"""Handles the requests that clients and coordinators send to a member's process."""
 
 from libc.stdint cimport int64_t
 

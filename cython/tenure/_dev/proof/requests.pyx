@@ -1,8 +1,11 @@
-"""Clients' operations at a member: proposals, lease reads with their fallback, ReadIndex reads; and coordinators.
+"""Serves proposals, lease reads with their fallback, ReadIndex reads, and the late lease extensions of coordinators.
 
-Guards of the readers that the proof build can switch off: H02 (a read compares the deadline), H06 (with the clock, not with
-counted ticks), H11 (a check serves one call), H20 (a late extension needs the generation it was computed under), H38 (a holder
-of a grant has applied what it has received).
+The proof build can switch off these guards:
+- H02: a read checks the lease's deadline.
+- H06: that check uses the clock, not counted ticks.
+- H11: a check serves only one call.
+- H20: a late extension needs the generation under which it was computed.
+- H38: a grant's holder reads only after applying every entry that it has received.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -157,7 +160,7 @@ cdef void lease_read(World* w, Member* m, int64_t operation) noexcept nogil:
     monitor_lease_read(w, m)
     world_trace(w, TRACE_LEASE_READ, m, operation, <int64_t>m.applied)
     if random_hit(rng, w.profile.read_stall_ppm):
-        # The reader is descheduled between its check and its read: harmless, the data read later is at or past a legal point.
+        # The reader is descheduled between its check and its read. This is harmless: it reads the same or a newer state.
         count(w, COUNT_STALLED_READS)
         event = world_schedule(w, w.now_ns + random_below(rng, w.profile.read_stall_max_ns), EV_FINISH_READ, m.at)
         event.incarnation = m.incarnation

@@ -96,6 +96,7 @@ COUNTERS = (
     "forgets", "late_extensions", "late_extensions_refused", "committed", "rate_alarms",
     "disk_failures", "disk_step_downs", "clock_jumps", "retries", "duplicates_refused", "snapshots", "snapshots_installed",
     "late_timeout_now", "changes", "calms", "locks", "watched", "moved", "grant_reads", "grant_spans", "grant_pauses",
+    "progress",
 )
 VIOLATIONS = {
     1: "two members hold a valid lease",
@@ -125,7 +126,7 @@ VIOLATIONS = {
 FAULTS = (
     "partition", "pause", "crash", "disk stall", "apply stall", "clock failure", "clock freeze", "clock rate", "transfer",
     "step down", "forget leader", "late extension", "slow disk", "disk failure", "clock jump", "change", "wipe",
-    "copy", "put back", "replace",
+    "copy", "put back", "replace", "slow link",
 )
 MESSAGES = (
     "?", "App", "AppResp", "Heartbeat", "HeartbeatResp", "PreVote", "PreVoteResp", "Vote", "VoteResp", "Snap", "TimeoutNow",
@@ -133,7 +134,7 @@ MESSAGES = (
 )
 INPUTS = (
     "start", "step", "tick", "ready", "appended", "applied", "propose", "read", "transfer", "step-down", "forget", "stop",
-    "note", "compact", "report", "change", "end",
+    "note", "compact", "report", "change", "end", "progress",
 )
 ROLES = ("follower", "pre-candidate", "candidate", "leader")
 OPERATIONS = {OP_SET: "set", OP_GET: "get", OP_INCR: "incr", OP_CAS: "cas", OP_DEL: "del"}
@@ -158,7 +159,7 @@ cdef void handle(World* w, Event* event) noexcept nogil:
 
 
 cdef void crash_failed(World* w) noexcept nogil:
-    """A core that failed takes its process down (with the monitor on, that is a violation already)."""
+    """Crash every process whose core has failed. If the monitor is on, it has already reported a violation."""
     cdef int32_t i
     for i in range(w.count):
         if w.members[i].alive and w.members[i].raft.failed != OK:
@@ -255,7 +256,7 @@ cdef class Simulator:
             self.take_script(script)
 
     cdef void take_script(self, list faults) except *:
-        """These faults and no others: dicts with the fields of the struct."""
+        """Inject only these faults. Each is a dict with the fields of `Fault`."""
         cdef World* w = self.world
         cdef Fault fault
         w.scripted = True
@@ -267,7 +268,7 @@ cdef class Simulator:
                 raise MemoryError
 
     cdef void take_record(self, list calls, list fates) except *:
-        """These calls and these fates of messages and no others: dicts with the fields of the structs."""
+        """Replay only these calls and message faults. Each is a dict with the fields of `Call` or `Fate`."""
         cdef World* w = self.world
         cdef Call call
         cdef Fate fate
@@ -303,7 +304,7 @@ cdef class Simulator:
         )
 
     def inputs(self) -> list:
-        """(member, kind, its clock, a, b) of everything that a host did with its core, in order. Empty unless recorded."""
+        """(member, kind, clock reading, a, b) of every call of a host into its core, in order. Empty unless recorded."""
         cdef World* w = self.world
         cdef size_t i
         cdef Input* one
@@ -319,7 +320,7 @@ cdef class Simulator:
         return [decider_passing(&self.world.members[i]) for i in range(self.world.count)]
 
     def clocks(self) -> list:
-        """What every member's clock says now, 0 where it cannot be read."""
+        """The current reading of each member's clock; 0 if that clock cannot be read."""
         cdef int32_t i
         return [clock_now(self.world, &self.world.members[i]) for i in range(self.world.count)]
 
@@ -331,7 +332,7 @@ cdef class Simulator:
             world_free(self.world)
 
     def run(self, int64_t operations, int64_t until_ns) -> None:
-        """Go on until so many operations (in all) have ended, or until an instant of true time, or to a violation."""
+        """Run until a total of `operations` have ended, true time reaches `until_ns`, or an invariant is violated."""
         cdef World* w = self.world
         with nogil:
             w.operations_wanted = operations

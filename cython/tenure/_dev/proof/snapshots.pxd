@@ -1,11 +1,11 @@
-"""A member's snapshots: taken, sent, installed."""
+"""Takes, sends and installs a member's snapshots."""
 
 from libc.stdint cimport int64_t, uint64_t
 
 from tenure._dev.proof.raft.types cimport Message, Snapshot
 from tenure._dev.proof.world cimport Event, Member, StoredSnapshot, World
 
-cdef void snapshots_after_apply(World* w, Member* m) noexcept nogil        # begins one when it is due
+cdef void snapshots_after_apply(World* w, Member* m) noexcept nogil        # starts a snapshot if one is due
 cdef void snapshots_written(World* w, Member* m, uint64_t index) noexcept nogil
 cdef void snapshots_sent(World* w, Member* m, const Message* message) noexcept nogil
 cdef bint snapshots_keep_back(World* w, Member* m, Event* event) noexcept nogil    # takes the event's message

@@ -1,10 +1,11 @@
-"""Snapshots as a host handles them: dumped between two entries, durable a while later, then told to the core, which may send
-them to members whose entries are gone. The host of such a member keeps the core's message back until the file is here, durable
-and loaded; then the core hears of it as if it had just come. A sender that sees no progress starts again.
+"""Simulates how a host handles snapshots. A snapshot is dumped between two entries, and becomes durable a while later. Then the
+host reports it to the core, which may send it to members that need compacted entries. The receiving host holds back the core's
+message until the file has arrived, is durable and is loaded. Only then does its core step the message. A sender that sees no
+progress starts again.
 
-What a snapshot holds follows from its index alone, so the world keeps one copy for all. Two members whose snapshots of
-one index differ have diverged: that is a violation. Unreferenced files are forgotten, except for the latest: a message
-that names a forgotten one is as good as lost.
+A snapshot's index determines its contents, so the world keeps one copy for all members. If two members' snapshots of one index
+differ, the members have diverged, which is a violation. Unreferenced snapshots are dropped, except for the latest `KEPT`. A
+message that names a dropped snapshot counts as lost.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -43,7 +44,7 @@ from tenure._dev.proof.world cimport (
 )
 
 cdef enum:
-    KEPT = 32           # unreferenced snapshots
+    KEPT = 32           # the latest snapshots, which are kept even if unreferenced
 
 
 cdef StoredSnapshot* find(World* w, uint64_t index) noexcept nogil:
@@ -82,7 +83,7 @@ cdef void forget_old(World* w) noexcept nogil:
 
 
 cdef StoredSnapshot* keep(World* w, Member* m, Blob* data, uint64_t term) noexcept nogil:
-    """The world's copy of what this member dumped; takes the reference."""
+    """Return the world's shared copy of the snapshot that this member dumped. Takes over the reference to `data`."""
     cdef StoredSnapshot* stored = find(w, m.applied)
     if stored != NULL:
         if stored.term != term or (w.machines.context == NULL and (
@@ -129,7 +130,7 @@ cdef void snapshots_written(World* w, Member* m, uint64_t index) noexcept nogil:
     cdef uint64_t behind
     m.dumping = NULL
     if stored == NULL or (m.snapshot != NULL and m.snapshot.index >= index):
-        return      # an installed one overtook it
+        return      # an installed snapshot overtook this one
     if raft_note_snapshot(m.raft, index, &stored.configuration) != OK:
         return
     world_input(w, INPUT_NOTE, m, <int64_t>index, 0)

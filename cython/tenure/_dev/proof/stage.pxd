@@ -1,7 +1,7 @@
-"""What an evaluator sees of its host, played by the simulator.
+"""The simulator's stand-in for the parts of the host that an evaluator uses.
 
-`_host/evaluator` is compiled a second time, as `_dev/proof/evaluator`, with this module in the place of the host's member, its
-fence and its clocks (setup.py). So the names here are theirs.
+setup.py compiles `_host/requests/evaluator` a second time, as `_dev/proof/evaluator`. In that build, this module replaces the
+host's member, fence and clocks, so it must use their names.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -12,11 +12,11 @@ from tenure._core.vec cimport Vec
 from tenure._dev.proof.raft.state cimport Raft
 from tenure._dev.proof.raft.types cimport Entry, ReadState
 from tenure._dev.proof.world cimport Member as Played, World
-from tenure._host.member cimport MemberGauges
-from tenure._host.waiter cimport Caller
+from tenure._host.group.member cimport MemberGauges
+from tenure._host.state.waiter cimport Caller
 
 cdef enum Outcome:
-    # As `_host/member_state.pxd` numbers them.
+    # As `_host/state/member_state.pxd` numbers them.
     OUTCOME_OK = 0
     OUTCOME_UNKNOWN = 101
     OUTCOME_CLOSED = 102
@@ -26,7 +26,7 @@ cdef enum Outcome:
     OUTCOME_REFUSED = 121
 
 cdef struct Expected:
-    # An entry on its way, or a ReadIndex (its id for an index, until that is known).
+    # A pending proposal or ReadIndex. For a ReadIndex, `index` holds the read's id until the read is confirmed.
     uint64_t index
     uint64_t term
     bint confirmed
@@ -37,27 +37,27 @@ cdef struct Member:
     Raft* raft
     StateMachine machine
     MemberGauges* gauges
-    Played* lease               # what `fence` wants
-    World* applied              # ...
+    Played* lease               # the simulated member, named for the first argument of `fence`
+    World* applied              # the world, named for the second argument of `fence`
     Vec[Expected] proposals     # in order
     Vec[Expected] reads
-    Vec[Expected] due           # their outcome is known, and told after apply
+    Vec[Expected] due           # proposals with a known outcome, which `stage_answer` reports after apply
 
 cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t count, int64_t now_ns) noexcept nogil
 cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept nogil
 cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil
 
-# Not negative: this member's lease is valid now.
+# Returns 0 if this member's lease is valid now, and -1 otherwise.
 cdef int64_t fence(Played* lease, World* applied) noexcept nogil
 cdef int64_t clock_monotonic_ns() noexcept nogil
 cdef int64_t clock_monotonic_coarse_ns() noexcept nogil
 
-# Before anything of the evaluator is called.
+# Sets the core and the clocks that the evaluator sees. Call it before every call into the evaluator.
 cdef void stage_set(Member* m, int64_t step_ns) noexcept nogil
-# An entry is applied: the request at its index has an outcome, which `stage_answer` gives once the core has heard of it.
+# Records the outcomes that an applied entry decides. `stage_answer` reports them after the core has learned of the apply.
 cdef void stage_settle(Member* m, const Entry* entry) noexcept nogil
 cdef void stage_answer(Member* m) noexcept nogil
-# False: the ReadIndex is none of the evaluator's.
+# Handles the result of a ReadIndex. False if the evaluator did not request that read.
 cdef bint stage_heard(Member* m, const ReadState* state) noexcept nogil
 # The process ends or its state is replaced: everything in flight gets an unknown outcome.
 cdef void stage_forget(Member* m) noexcept nogil

@@ -10,7 +10,7 @@ from tenure._dev.proof.raft.raft cimport raft_fail, raft_propose, raft_read_inde
 from tenure._dev.proof.raft.types cimport ERR_MEMORY, OK
 from tenure._dev.proof.wall_clocks cimport wall_clock
 from tenure._dev.proof.world cimport clock_now
-from tenure._host.waiter cimport caller_answer
+from tenure._host.state.waiter cimport caller_answer
 
 cdef extern from "tenure/_dev/proof/stage.hpp" namespace "tenure" nogil:
     cdef struct StageClock:
@@ -111,7 +111,7 @@ cdef void stage_answer(Member* m) noexcept nogil:
         caller_answer(&one.caller, one.code, one.index, one.term, m.raft.lead, NULL)
     m.due.clear()
     i = 0
-    while i < m.reads.size:                 # an answer may bring new ones
+    while i < m.reads.size:                 # an answer may add new reads
         one = m.reads.data[i]
         i += 1
         if one.confirmed and one.index <= m.raft.log.applied:

@@ -12,7 +12,7 @@ from tenure._dev.proof.world cimport OP_GET, OP_SET, Command, Machines, Row
 
 
 cdef Blob* blob_of(object data) noexcept:
-    """Null if there is no result."""
+    """Copy `data` into a blob. Returns null if `data` is not bytes, or without memory."""
     cdef bytes held
     if not isinstance(data, bytes):
         return NULL

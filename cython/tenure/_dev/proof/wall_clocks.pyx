@@ -1,8 +1,8 @@
 """Simulates wall clocks that jump, and checks that the group's time ignores them.
 
-A wall clock is true time, a small difference between machines, and an offset that lasts until the next step. The
-group's time must pass like true time under every leader: as fast as clocks may be off, and behind by what a message may
-be old when its receiver becomes leader.
+A wall clock is the sum of true time, a small skew between machines, and an offset that lasts until the next step. Under every
+leader, the group's time must advance like true time. The check allows for the clocks' rate error, and for the age of the last
+message that a new leader had received.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -14,8 +14,8 @@ from tenure._dev.proof.world cimport (
 )
 
 cdef enum:
-    SKEW_NS = 70000000          # of the wall clocks of two machines
-    SLACK_NS = 3000000000       # for leaders that were heard of some time ago
+    SKEW_NS = 70000000          # between the wall clocks of two machines
+    SLACK_NS = 3000000000       # allows for a new leader that last heard from its predecessor some time ago
 
 
 cdef int64_t wall_clock(World* w, Member* m) noexcept nogil:
@@ -40,7 +40,7 @@ cdef void check_time(World* w, const Member* m, int64_t now_ns) noexcept nogil:
             violate(w, VIOLATION_TIME, m, 0, <uint64_t>passed_ns, <uint64_t>true_ns)
             w.time_seen_ns = time_ns
             w.time_seen_true_ns = w.now_ns
-        return                  # against the first reading, so that small errors add up
+        return                  # keep the first reading as the baseline, so that small errors add up
     w.time_seen_ns = time_ns
     w.time_seen_true_ns = w.now_ns
 

@@ -1,13 +1,12 @@
-"""The simulated world: true time, events, members' clocks, disks and logs, clients, and the one source of randomness.
+"""The simulated world: true time, events, the members' clocks, disks and logs, the clients, and all randomness.
 
-Plain structs that every module of the simulator works on; one thread owns a world. Everything in it follows from the
-seed: events are ordered by (true time, order of creation) and nothing depends on an address, a hash or the machine's
-clock.
+Every module of the simulator works on these plain structs. One thread owns a world. The seed determines everything in a world:
+events are ordered by (true time, order of creation), and nothing depends on an address, a hash or the real clock.
 
-Randomness comes from many small splitmix64 streams, each named by what it decides: one of the faults, one of each client,
-each operation, each message of a link, each process. So a decision that is left out of a replay changes what follows from
-it and nothing else. What is worth leaving out is recorded, if asked for: faults (`Fault`), calls (`Call`) and what
-happened to messages (`Fate`). A world that was given such a record draws none of these three.
+Randomness comes from many small splitmix64 streams: one for the faults, and one for each client, each operation, each message
+of a link and each process. So when a replay omits a decision, only the consequences of that decision change. On request, a
+world records the decisions that a replay may omit: faults (`Fault`), client calls (`Call`) and the loss, duplication or holding
+back of messages (`Fate`). A world that replays such a record draws none of these three.
 
 Layers, lowest first: world, monitor, network, operations, stage, evaluator, decider, machine, user, disk, answers, snapshots,
 host, requests, membership_faults, clients and faults, simulator.
@@ -42,8 +41,8 @@ cdef enum EventKind:
     EV_RESUME = 12
     EV_RESTART = 13
     EV_THAW = 14
-    EV_CALL = 15            # of a replay; a = number of the recorded call
-    EV_SNAPSHOT_CAME = 16   # the file behind a message that the host kept back is here, durable and loaded
+    EV_CALL = 15            # in a replay; a = number of the recorded call
+    EV_SNAPSHOT_CAME = 16   # the file of a snapshot message has arrived, and is durable and loaded
     EV_SNAPSHOT_WRITTEN = 17        # a = index
     EV_SNAPSHOT_GIVEN_UP = 18       # member = sender, a = receiver, b = index
 
@@ -64,11 +63,12 @@ cdef enum FaultKind:
     FAULT_DISK_FAILURE = 13
     FAULT_CLOCK_JUMP = 14
     FAULT_CHANGE = 15               # of the membership
-    FAULT_WIPE = 16                 # a member loses its disk; drawn only where founding is on, and as long as one can be spared
+    FAULT_WIPE = 16                 # a member loses its disk; drawn only with founding on, and if the group can spare the disk
     FAULT_COPY = 17                 # a member's directory is copied while it runs
-    FAULT_PUT_BACK = 18             # and the member is started again on that copy; neither is ever drawn
-    FAULT_REPLACE = 19              # an operator replaces a voter that lost its disk: decided as a change
-    FAULT_KINDS = 20
+    FAULT_PUT_BACK = 18             # the member restarts from that copy; both faults are scripted, never drawn
+    FAULT_REPLACE = 19              # an operator replaces a voter that lost its disk; recorded as FAULT_CHANGE
+    FAULT_SLOW_LINK = 20            # messages wait behind a frame that keeps arriving
+    FAULT_KINDS = 21
 
 cdef enum ViolationKind:
     VIOLATION_TWO_LEASES = 1
@@ -107,7 +107,7 @@ cdef enum CounterKind:
     COUNT_READ_INDEX_LEADER = 8
     COUNT_READ_INDEX_FOLLOWER = 9
     COUNT_FALLBACKS = 10
-    COUNT_LEASE_SPANS = 11          # a word became valid
+    COUNT_LEASE_SPANS = 11          # a lease word became valid
     COUNT_ELECTIONS = 12
     COUNT_CRASHES = 13
     COUNT_RESTARTS = 14
@@ -135,19 +135,20 @@ cdef enum CounterKind:
     COUNT_DISK_STEP_DOWNS = 36      # leaders that gave up because their disk stalled
     COUNT_CLOCK_JUMPS = 37
     COUNT_RETRIES = 38
-    COUNT_DUPLICATES_REFUSED = 39   # commands that a session knew already
+    COUNT_DUPLICATES_REFUSED = 39   # repeated commands that a session had already applied
     COUNT_SNAPSHOTS = 40
     COUNT_SNAPSHOTS_INSTALLED = 41
-    COUNT_LATE_TIMEOUT_NOW = 42     # of a lower term than its receiver's
+    COUNT_LATE_TIMEOUT_NOW = 42     # TimeoutNow messages of a lower term than the receiver's
     COUNT_CHANGES = 43              # of the membership, counted once: by the first member that applies it
     COUNT_CALMS = 44                # faults paused because no operation had succeeded for too long
-    COUNT_LOCKS = 45                # taken
-    COUNT_WATCHED = 46              # entries that a watcher was told
-    COUNT_MOVED = 47                # sums of money, by transactions
+    COUNT_LOCKS = 45                # lock acquisitions
+    COUNT_WATCHED = 46              # journal records that watchers received
+    COUNT_MOVED = 47                # successful transactions of the bank
     COUNT_GRANT_READS = 48
     COUNT_GRANT_SPANS = 49          # a grant word became valid
     COUNT_GRANT_PAUSES = 50         # a member was refused grants for delaying commits
-    COUNT_KINDS = 51
+    COUNT_PROGRESS = 51             # the progress of a slow frame was reported to a core
+    COUNT_KINDS = 52
 
 cdef enum OperationKind:
     # numbered as the checker of linearizability numbers them
@@ -168,7 +169,7 @@ cdef enum Via:
     VIA_READ_INDEX = 2
 
 cdef struct ProfileC:
-    # Field by field the Python `tenure.sim.Profile`, which documents them.
+    # The fields of `tenure.sim.Profile`, which documents them.
     int64_t members
     int64_t founding
     int64_t first_start_max_ns
@@ -235,7 +236,7 @@ cdef struct ProfileC:
     int64_t clock_rate_max_ppm
     int64_t clock_jump_max_ns
     int64_t clock_jump_leader_max_ns
-    int64_t every_ns[20]
+    int64_t every_ns[21]
     int64_t fault_min_ns
     int64_t fault_max_ns
     int64_t pause_min_ns
@@ -252,10 +253,10 @@ cdef struct ProfileC:
     int64_t calm_after_ns
     int64_t liveness_ns
     int64_t write_liveness_ns
-    int64_t store                   # the leader decides: the real store and evaluator instead of the registers
-    int64_t observers               # there are watchers and lock holders, too
-    int64_t began_ns                # wall clocks, when the world began
-    int64_t wall_step_every_ns      # with a store: how often each is set to another instant; 0: never
+    int64_t store                   # run the real store and evaluator instead of the registers
+    int64_t observers               # also simulate watchers, lock holders and bank tellers
+    int64_t began_ns                # the reading of the wall clocks at true time 0
+    int64_t wall_step_every_ns      # with a store: mean interval between steps of a wall clock; 0 = never
     int64_t wall_step_max_ns
 
 cdef struct Event:
@@ -268,7 +269,7 @@ cdef struct Event:
     int32_t member
     uint8_t kind
     uint8_t status
-    uint8_t attempt         # of a client at its operation, where it matters which is answered; 0 = any
+    uint8_t attempt         # which of the client's attempts at the operation; 0 = any
 
 cdef struct SimClock:
     int64_t base_true_ns
@@ -278,7 +279,7 @@ cdef struct SimClock:
     bint frozen
 
 cdef struct Command:
-    # The payload of an entry, or its head where a user's bytes follow.
+    # The payload of an entry. With a user's state machine, the user's bytes follow this header.
     int64_t operation
     int64_t session         # 0 = none
     int64_t kind
@@ -302,7 +303,7 @@ ctypedef StoredSnapshot* StoredSnapshotPointer
 cdef struct Fault:
     # A fault, with all its random choices made.
     int64_t at_ns
-    int64_t from_ns         # beginning of a cut network, where it differs
+    int64_t from_ns         # when the links are cut, which may be later than `at_ns`
     int64_t until_ns
     int64_t value           # jump, wait, a random number, or a change of the membership (see membership_faults.pxd)
     int64_t rate_ppm        # of the clock from now on, or after a reboot
@@ -331,17 +332,17 @@ cdef enum FateKind:
     FATE_HELD = 4
 
 cdef struct Fate:
-    # What happened to the first message of a type that left on a link at `at_ns` or later, other than the usual delay.
+    # A network fault of one message: the first of this type that left on this link at `at_ns` or later.
     int64_t at_ns
     int64_t held_ns
-    int32_t nth             # of the messages of this type that left at `at_ns`, from 0
+    int32_t nth             # position among the messages of this type that left at `at_ns`, from 0
     int32_t type            # MessageType
     int32_t from_
     int32_t to
-    int32_t what            # FateKind, added up
+    int32_t what            # sum of FateKind flags
 
 cdef enum InputKind:
-    # What a host told its core, or did with what the core wanted: enough to do the same to another core.
+    # A host's call into its core, or its handling of the core's output. Enough to repeat the run on another core.
     INPUT_START = 0         # a = seed of the core, b = position of the process' first write among those that survived
     INPUT_STEP = 1          # a = sender's position, b = number of the message on its link
     INPUT_TICK = 2
@@ -353,15 +354,16 @@ cdef enum InputKind:
     INPUT_TRANSFER = 8      # a = target
     INPUT_STEP_DOWN = 9
     INPUT_FORGET = 10
-    INPUT_STOP = 11         # a = how many waiting Readys were durable anyway
+    INPUT_STOP = 11         # a = how many pending Readys survived the crash
     INPUT_NOTE = 12         # a = index of a snapshot
     INPUT_COMPACT = 13      # a = index
     INPUT_REPORT = 14       # a = peer
     INPUT_CHANGE = 15       # a = the change, b = its transition
     INPUT_END = 16          # the run ended here
+    INPUT_PROGRESS = 17     # a = peer
 
 cdef struct Input:
-    int64_t now_ns          # what the member's clock said
+    int64_t now_ns          # the reading of the member's clock
     int64_t a
     int64_t b
     int32_t member
@@ -369,7 +371,7 @@ cdef struct Input:
 
 cdef struct Register:
     int64_t value
-    int64_t present         # 0 or 1; as wide as `value`, for registers are compared byte by byte
+    int64_t present         # 0 or 1; as wide as `value`, because registers are compared byte by byte
 
 cdef struct DiskWrite:
     uint64_t number
@@ -377,7 +379,7 @@ cdef struct DiskWrite:
     HardState hard
     Vec[Entry] entries
     Vec[Message] after_append
-    StoredSnapshot* snapshot        # of the world's store; null = none
+    StoredSnapshot* snapshot        # owned by `World.snapshots`; null = none
     int64_t queued_ns       # true time
 
 cdef struct Proposal:
@@ -389,7 +391,7 @@ cdef struct WaitingRead:
     uint64_t read_id
     int64_t operation
     uint64_t index
-    uint64_t least          # what had been applied anywhere when it was asked
+    uint64_t least          # the highest index that any member had applied when the read began
     bint confirmed
 
 cdef struct Member:
@@ -398,29 +400,29 @@ cdef struct Member:
     bint alive
     bint paused
     bint wiped              # its disk was lost
-    bint retired            # and its place was taken: the member that runs there now has another id
-    bint stale_reading      # H08 off: handles what arrived during a pause, in the pass that began before it
+    bint retired            # the group has replaced the wiped member, which never starts again
+    bint stale_reading      # H08 off: inputs that queued up during a pause get the clock reading from before the pause
     uint64_t incarnation
     Raft* raft
     LeaseWord* lease
     LeaseWord* grant
     uint64_t received       # the last index of the log, as readers under a grant see it
     SimClock clock
-    uint64_t tick_epoch     # older ticks are void
+    uint64_t tick_epoch     # tick events of an older epoch are ignored
     int64_t pass_now_ns     # own clock at the last input before a pause
 
-    uint64_t rng         # stream of this member's processes: disk, apply, passes
-    int64_t ticked_ns       # H06 off: what the ticks of this process add up to
+    uint64_t rng         # random stream for this member's disk, apply loop and passes
+    int64_t ticked_ns       # H06 off: the time as counted in this process's ticks
 
-    # disk: the entries behind `durable_offset`, and a snapshot at or behind it
+    # disk: the entries after `durable_offset`, and a snapshot at or after that index
     HardState hard
     Vec[Entry] durable      # durable[i].index == durable_offset + 1 + i
     uint64_t durable_offset
-    StoredSnapshot* snapshot        # of the world's store; null = none
+    StoredSnapshot* snapshot        # owned by `World.snapshots`; null = none
     Vec[DiskWrite] writes   # not durable yet, in order
     bint syncing
     bint disk_fails         # at the next sync
-    int64_t restart_at_ns   # after such a failure
+    int64_t restart_at_ns   # when the member restarts after that failure
     int64_t disk_stalled_until_ns
     int64_t disk_slow_until_ns
 
@@ -430,8 +432,8 @@ cdef struct Member:
     uint64_t copied_offset
     StoredSnapshot* copied_snapshot
 
-    StoredSnapshot* dumping         # is being written
-    StoredSnapshot* incoming        # its file has come, the core was told
+    StoredSnapshot* dumping         # the snapshot that is being written
+    StoredSnapshot* incoming        # a received snapshot, whose message the core has stepped
 
     Vec[Entry] apply_queue
     bint apply_scheduled
@@ -439,11 +441,11 @@ cdef struct Member:
     uint64_t applied
     Vec[Register] registers
     Vec[Session] sessions   # by client
-    void* decider           # in their place; see decider.pxd
+    void* decider           # with a store, replaces the registers and sessions; see decider.pxd
 
     # see wall_clocks.pyx
     uint64_t wall_random
-    int64_t wall_step_ns    # how far it is from where it should be
+    int64_t wall_step_ns    # the wall clock's current offset from the correct time
     int64_t wall_step_at_ns
     bint time_noted         # the directory remembers `time_ahead_ns`
     int64_t time_ahead_ns
@@ -462,7 +464,7 @@ cdef struct Member:
     bint seen_valid
     bint seen_granted
     uint64_t seen_grant_pauses
-    uint64_t missing_index  # applied elsewhere, and not here, when this member's clock showed `missing_ns`
+    uint64_t missing_index  # an index that another member had applied and this one had not, when this clock showed `missing_ns`
     int64_t missing_ns
     bint transferring
     uint64_t transfer_term
@@ -473,7 +475,7 @@ cdef struct Member:
     int64_t promise_true_until_ns   # true time until which the promises of any incarnation bind (for counting)
 
 cdef inline int64_t absent() noexcept nogil:
-    """No value, in a row of the history."""
+    """The marker for "no value" in a row of the history."""
     return INT64_MIN
 
 
@@ -485,7 +487,7 @@ cdef struct Client:
     int32_t attempts        # of the outstanding operation
     int64_t label           # the client's number in the history
     uint64_t rng
-    int64_t alarm_ns        # the next one; 0 = none
+    int64_t alarm_ns        # when the client's timer fires next; 0 = not set
     bint starting           # its next call is scheduled
 
 cdef struct Row:
@@ -501,10 +503,10 @@ cdef struct Row:
     int64_t status
     int64_t via
     int64_t member
-    uint64_t rng         # stream of what becomes of it
+    uint64_t rng         # random stream for this operation's delays, losses and retries
 
 cdef struct Machines:
-    # A user's state machines in place of the registers. Called with the GIL not held; false = an exception is waiting.
+    # A user's state machines, instead of the registers. Called without the GIL. False means that the user's code raised.
     void* context           # null = registers
     bint (*create)(void* context, int32_t member) noexcept nogil
     bint (*apply)(void* context, int32_t member, const Entry* entries, size_t count) noexcept nogil
@@ -570,7 +572,7 @@ cdef enum:
 
 cdef struct Holder:
     # A client that takes the lock from time to time; see observers.pxd.
-    int32_t does
+    int32_t does                    # REST, LOCK_TAKE, HOLDS or LOCK_GIVE_BACK
     bint asks                       # a request is under way
     uint64_t name                   # drawn again for each acquisition
     uint64_t token
@@ -588,7 +590,7 @@ cdef struct Watcher:
 cdef struct World:
     ProfileC profile
     uint64_t guards_off
-    Serve serve             # what the layer above makes of the events of clients and operators
+    Serve serve             # handles the events of clients and coordinators; set by a higher layer
     uint64_t seed
     uint64_t faults_random
     int64_t now_ns          # true time
@@ -599,14 +601,15 @@ cdef struct World:
     Member members[MAX_SIM_MEMBERS]
     int64_t blocked_from_ns[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]
     int64_t blocked_until_ns[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]
+    int64_t slow_until_ns[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]     # when the frame that blocks this direction ends
     uint64_t sent[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]     # messages, ever
     Vec[StoredSnapshotPointer] snapshots        # the snapshots of all members, by index
     Vec[Client] clients
     Vec[Row] history
-    Vec[Register] hints     # by key: what a client saw last, so that a CAS has a chance
+    Vec[Register] hints     # by key: the value that a client read last, so that a CAS can succeed
     int64_t epoch           # of the keys
-    int64_t epoch_asked     # operations in it
-    int64_t epoch_unknown   # writes in it with unknown outcome
+    int64_t epoch_asked     # operations begun in this epoch
+    int64_t epoch_unknown   # writes with unknown outcome in this epoch
     int64_t operations_wanted
     int64_t operations_open
     int64_t finished_ns     # true time of the last successful operation
@@ -616,15 +619,15 @@ cdef struct World:
     uint64_t next_read_id
     # monitor
     bint monitoring
-    Vec[Committed] committed        # [index - 1], known to any member to be committed
+    Vec[Committed] committed        # [index - 1]: the entries that some member knows to be committed
     Vec[uint64_t] leaders           # [term]
     uint64_t max_applied
-    bint founder_lost_disk  # before anything was founded, which may happen once
+    bint founder_lost_disk  # a founder lost its disk before the group was founded; allowed once
     uint64_t max_changed            # index of the last membership change that any member applied
     uint64_t max_committed_term
-    int64_t monitored_ns            # true time of the last look at the grants
-    bint awaits_holder              # a commit waited for a holder then
-    int64_t awaited_ns              # for how long commits have waited for holders in all
+    int64_t monitored_ns            # true time of the last check of the grants
+    bint awaits_holder              # at that check, a commit was waiting for a grant's holder
+    int64_t awaited_ns              # total time that commits have waited for holders of grants
     Vec[Violation] violations
     bint stopped
     bint no_memory
@@ -635,32 +638,34 @@ cdef struct World:
     bint scripted           # faults are given
     Vec[Fault] faults
     Vec[Call] calls
-    Vec[Fate] fates         # of a replay: sorted by link, type and time
+    Vec[Fate] fates         # in a replay: sorted by link, type and time
     int64_t left_ns[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS][MESSAGE_TYPES]       # when the last message of a type left
     int32_t left_before[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS][MESSAGE_TYPES]   # how many left at that same instant before it
-    int32_t next_fate[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS][MESSAGE_TYPES]      # of a replay: position in `fates`
+    int32_t next_fate[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS][MESSAGE_TYPES]      # in a replay: position in `fates`
     Vec[Input] inputs
     Machines machines
-    Vec[uint64_t] state_hashes      # with a store: by index, as of the member that applied it first
-    # the group's time when a leader said it first, and true time then; 0: none did
+    Vec[uint64_t] state_hashes      # with a store, by index: the state hash of the first member to apply the entry
+    # the baseline of `check_time`: a leader's reading of the group's time, and true time then; 0 = no reading yet
     int64_t time_seen_ns
     int64_t time_seen_true_ns
     # observers
     uint64_t observers_random
     Holder holders[HOLDERS]
-    uint64_t highest_token          # of the lock, and when a holder received it
+    uint64_t highest_token          # the lock's highest token, and when a holder received that token
     int64_t highest_told_ns
     Watcher watchers[WATCHERS]
     Blob* transfer                  # a transaction on its way to the leader; null: none
-    Vec[uint64_t] told              # by version: the changes that watchers see
+    Vec[uint64_t] told              # by version: a checksum of the change that watchers saw
     bint tracing
     Vec[Trace] trace                # a ring
     uint64_t traced
 
 
 cdef enum:
-    # Used like a guard's number, but plants a host bug that only the liveness bound can find.
+    # Switched on like a missing guard. Plants a bug in the host that only the liveness bound can find.
     PLANTED_LOST_WAKEUP = 40        # the end of a stalled sync is never reported
+    # Another planted bug, which the monitor must find: a frame's progress counts as a reply that extends the lease.
+    PLANTED_LEASE_BY_PROGRESS = 57
 
 
 cdef inline uint64_t random_next(uint64_t* stream) noexcept nogil:
@@ -673,7 +678,7 @@ cdef inline uint64_t random_next(uint64_t* stream) noexcept nogil:
 
 
 cdef inline int64_t random_below(uint64_t* stream, int64_t bound) noexcept nogil:
-    """0 <= x < bound; 0 when bound < 2, without consuming a number less: a profile's zero leaves the stream alone."""
+    """Return x with 0 <= x < bound. If bound < 2, return 0 and draw nothing, so a profile's zero leaves the stream alone."""
     if bound < 2:
         return 0
     return <int64_t>(random_next(stream) % <uint64_t>bound)
@@ -699,7 +704,7 @@ cdef enum Stream:
 
 
 cdef inline uint64_t stream_of(const World* w, Stream kind, uint64_t which) noexcept nogil:
-    """The beginning of a stream of its own."""
+    """Return the initial state of the independent random stream that `kind` and `which` name."""
     cdef uint64_t z = w.seed ^ (<uint64_t>kind * <uint64_t>0xD1B54A32D192ED03)
     random_next(&z)
     z ^= which * <uint64_t>0xABC98388FB8FAC03
@@ -720,7 +725,7 @@ cdef inline int64_t clock_span_to_true(const SimClock* clock, int64_t span_ns) n
 
 
 cdef inline int64_t clock_now(const World* w, const Member* m) noexcept nogil:
-    """What the member reads; 0 = the clock cannot be read."""
+    """Return the reading of the member's clock; 0 = the clock cannot be read."""
     if w.now_ns < m.clock.unreadable_until_ns:
         return 0
     return clock_true_to_local(&m.clock, w.now_ns)
@@ -739,7 +744,7 @@ cdef inline void count(World* w, int kind) noexcept nogil:
 
 
 cdef inline bint world_calm(const World* w) noexcept nogil:
-    """Whether no operation has succeeded for so long that faults pause until one does."""
+    """Whether faults are paused because no operation has succeeded for `calm_after_ns`. The next success ends the pause."""
     return w.profile.calm_after_ns > 0 and w.now_ns - w.finished_ns > w.profile.calm_after_ns
 
 
@@ -752,11 +757,12 @@ cdef inline bint world_stuck(const World* w) noexcept nogil:
 cdef World* world_new(const ProfileC* profile, uint64_t seed, uint64_t guards_off) noexcept nogil
 cdef void world_free(World* w) noexcept nogil       # every member must have been stopped
 cdef Event* world_schedule(World* w, int64_t at_ns, uint8_t kind, int32_t member) noexcept nogil
-# The Event to fill in is valid until the next call; never null (a spare one takes what cannot be stored).
+# The caller fills in the returned Event, which is valid until the next call. Never null: without memory, a spare is returned.
 cdef bint world_pop(World* w, Event* event) noexcept nogil
 cdef void world_input(World* w, uint8_t kind, const Member* m, int64_t a, int64_t b) noexcept nogil
 cdef void world_trace(World* w, uint8_t what, const Member* m, int64_t a, int64_t b) noexcept nogil
 cdef void world_trace_message(World* w, uint8_t what, const Member* m, const Message* message) noexcept nogil
-cdef Message* message_take(Message* message) noexcept nogil     # moves what it owns to the heap; null without memory
+# moves the message and its buffers to the heap; null without memory
+cdef Message* message_take(Message* message) noexcept nogil
 cdef Message* message_copy(const Message* message) noexcept nogil
 cdef void message_free(Message* message) noexcept nogil

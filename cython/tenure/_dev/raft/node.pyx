@@ -26,6 +26,7 @@ from tenure._dev.raft.describe cimport (
 from tenure._raft.admission cimport raft_note_acknowledged
 from tenure._raft.membership_status import founding_payload
 from tenure._dev.raft.describe import MESSAGE_TYPE_NAMES, PROGRESS_STATE_NAMES, REFUSAL_NAMES
+from tenure._raft.contact cimport raft_note_progress
 from tenure._raft.group_time cimport (
     raft_begin_time, raft_median_wall_ns, raft_restore_time, raft_tell_wall, raft_time_ns,
 )
@@ -398,14 +399,14 @@ cdef class RawNode:
         cdef CHardState hard
         cdef CConfiguration members
         cdef CSnapshot* recovered = NULL
-        cdef CMessage holder        # owns the entries and the snapshot while the member copies them
+        cdef CMessage carrier        # owns the entries and the snapshot while the member copies them
         cdef LeaseWord* word = NULL
         cdef uint64_t applied_index
         raft_default_config(&c)
         c.id = id
         set_config(&c, config)
         memset(&hard, 0, sizeof(hard))
-        memset(&holder, 0, sizeof(holder))
+        memset(&carrier, 0, sizeof(carrier))
         if hard_state is not None:
             hard.term = hard_state.term
             hard.vote = hard_state.vote
@@ -423,11 +424,11 @@ cdef class RawNode:
         applied_index = applied if applied is not None else snapshot.index if snapshot is not None else 0
         try:
             if snapshot is not None:
-                holder.snapshot = recovered = new_snapshot(snapshot)
-            push_entries(&holder.entries, entries)
-            self.raft = raft_new(&c, &hard, &members, recovered, &holder.entries, applied_index, word, now_ns)
+                carrier.snapshot = recovered = new_snapshot(snapshot)
+            push_entries(&carrier.entries, entries)
+            self.raft = raft_new(&c, &hard, &members, recovered, &carrier.entries, applied_index, word, now_ns)
         finally:
-            message_release(&holder)
+            message_release(&carrier)
         if self.raft == NULL:
             raise ValueError("the member cannot start: the recovered state contradicts itself, or no memory")
         self.grant = Lease()
@@ -490,9 +491,9 @@ cdef class RawNode:
 
     def apply_conf_change(self, entry, int64_t now_ns):
         """Follow a committed change; the configuration from now on."""
-        cdef Message holder = Message.__new__(Message)
-        push_entries(&holder.c.entries, (entry,))
-        check(self.raft, raft_apply_conf_change(self.raft, &holder.c.entries.data[0], now_ns))
+        cdef Message carrier = Message.__new__(Message)
+        push_entries(&carrier.c.entries, (entry,))
+        check(self.raft, raft_apply_conf_change(self.raft, &carrier.c.entries.data[0], now_ns))
         return configuration_of(&self.raft.configuration)
 
     def read_index(self, uint64_t read_id, int64_t now_ns) -> None:
@@ -534,6 +535,9 @@ cdef class RawNode:
 
     def forget_leader(self) -> None:
         raft_forget_leader(self.raft)
+
+    def note_progress(self, uint64_t id) -> None:
+        raft_note_progress(self.raft, id)
 
     def report_unreachable(self, uint64_t id) -> None:
         raft_report_unreachable(self.raft, id)
@@ -638,7 +642,7 @@ cdef class RawNode:
     @property
     def promise_until_ns(self) -> int: return self.raft.promise_until_ns
     @property
-    def promise_holder(self) -> int: return self.raft.promise_holder
+    def promised_to(self) -> int: return self.raft.promised_to
     @property
     def promise_term(self) -> int: return self.raft.promise_term
     @property
@@ -777,10 +781,10 @@ def founding_entry(uint64_t term, uint64_t nonce, voters, learners=()):
 
 def describe_entries(entries) -> str:
     """A line for each entry."""
-    cdef Message holder = Message.__new__(Message)
+    cdef Message carrier = Message.__new__(Message)
     cdef size_t i
-    push_entries(&holder.c.entries, entries)
-    return "".join([describe_entry(&holder.c.entries.data[i]) + "\n" for i in range(holder.c.entries.size)])
+    push_entries(&carrier.c.entries, entries)
+    return "".join([describe_entry(&carrier.c.entries.data[i]) + "\n" for i in range(carrier.c.entries.size)])
 
 
 def committed_index(acked, voters, outgoing=()):

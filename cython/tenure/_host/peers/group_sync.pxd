@@ -2,7 +2,7 @@
 
 from libc.stdint cimport int64_t
 
-from tenure._host.member cimport Member
+from tenure._host.group.member cimport Member
 
 # If `m` leads its group, proposes the next change that brings the group's membership closer to the first group's.
 # Call periodically for each of this host's members except `own`, which is the member of the first group.

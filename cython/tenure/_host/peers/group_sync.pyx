@@ -14,7 +14,7 @@ first group's leader, and the two memberships have differed for SETTLE_NS.
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memcmp, memset
 
-from tenure._host.member cimport Member
+from tenure._host.group.member cimport Member
 from tenure._raft.changer cimport ids_contain, is_tracked
 from tenure._raft.raft cimport raft_last_index, raft_propose_conf_change
 from tenure._raft.state cimport Progress

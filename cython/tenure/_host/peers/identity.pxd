@@ -7,11 +7,11 @@ The *identity file* in the data directory stores the id and the start counter.
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._host.member cimport Member
+from tenure._host.group.member cimport Member
 from tenure._host.peers.links cimport PeerLinks
 from tenure._host.peers.peer_info cimport PeerInfos
-from tenure._host.replica cimport Replica
-from tenure._host.snapshots.snapshotter cimport SnapshotJob, Snapshotter
+from tenure._host.requests.replica cimport Replica
+from tenure._host.workers.snapshotter cimport SnapshotJob, Snapshotter
 from tenure._net.handshake cimport Refused
 from tenure._net.transport cimport Transport
 from tenure._storage.directory cimport Directory

@@ -26,12 +26,12 @@ from libc.stdlib cimport calloc
 from libc.string cimport memcpy, strlen
 
 from tenure._core.clock cimport clock_monotonic_ns
-from tenure._host.gauges cimport gauge_set
-from tenure._host.member cimport Member
+from tenure._host.group.member cimport Member
 from tenure._host.peers.links cimport links_rename
 from tenure._host.peers.peer_info cimport PeerInfo, Assignment, peer_info_forget, peer_info_is_counted, peer_info_of
-from tenure._host.peers.roster cimport RosterEntry, roster_claim, roster_find
-from tenure._host.snapshots.snapshotter cimport JOB_IDENTIFY, SnapshotJob, snapshot_job_free, snapshotter_push
+from tenure._host.state.gauges cimport gauge_set
+from tenure._host.state.roster cimport RosterEntry, roster_set_own, roster_find
+from tenure._host.workers.snapshotter cimport JOB_IDENTIFY, SnapshotJob, snapshot_job_free, snapshotter_push
 from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_MEMBER, REFUSAL_NONE, REFUSAL_STALE, REFUSAL_TARGET
 from tenure._net.transport cimport PeerStatistics, transport_set_identity, transport_statistics
 from tenure._raft.admission cimport raft_note_acknowledged
@@ -124,7 +124,7 @@ cdef void go_on_as(Identity* i, uint64_t id, uint64_t start_counter, int64_t now
         rename(i, id, now_ns)
     i.start_counter = start_counter
     own = i.peer_links.roster.own           # announce the unchanged address with the new id and start counter
-    roster_claim(&i.peer_links.roster, id, start_counter, own.address, strlen(own.address))
+    roster_set_own(&i.peer_links.roster, id, start_counter, own.address, strlen(own.address))
     peer_info_forget(i.peer_infos)   # the recorded greetings and handshake refusals concern the old id or start counter
     transport_set_identity(i.transport, i.member.id, start_counter)
 

@@ -8,10 +8,10 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
-from tenure._host.member cimport Member
+from tenure._host.group.member cimport Member
 from tenure._host.peers.peer_info cimport PeerInfos
-from tenure._host.peers.roster cimport Roster, RosterEntry
-from tenure._host.replica cimport Replica
+from tenure._host.requests.replica cimport Replica
+from tenure._host.state.roster cimport Roster, RosterEntry
 from tenure._net.transport cimport Transport
 
 cdef struct Leaving:

@@ -23,13 +23,14 @@ from libc.string cimport memcpy, memset, strcmp, strlen
 
 from tenure._core.blob cimport Blob, blob_copy
 from tenure._core.vec cimport Vec
-from tenure._host.member cimport Member
+from tenure._host.group.member cimport Member
 from tenure._host.peers.peer_info cimport PeerInfos, Greeting, greeting_make
-from tenure._host.peers.roster cimport (
+from tenure._host.requests.peer_requests cimport peer_requests_cancel
+from tenure._host.requests.replica cimport Replica
+from tenure._host.state.roster cimport (
     DATA_ROSTER, ROSTER_ADDRESS_BYTES, ROSTER_MALFORMED, ROSTER_MEMBERS, Roster, RosterEntry, roster_encode, roster_find,
     roster_merge, roster_release, roster_set, roster_split,
 )
-from tenure._host.replica cimport Replica
 from tenure._net.connections cimport peer_source_host
 from tenure._net.route cimport ROUTE_DESTINATIONS, Destination, Route, route_has
 from tenure._net.tcp cimport SocketAddress, tcp_resolve
@@ -148,25 +149,25 @@ cdef void connect(PeerLinks* n, Transport* t, const RosterEntry* entry, const De
         n.dialled.push(entry.id)
 
 
-cdef void dial_back(PeerLinks* n, Transport* t, const RosterEntry* claim, int64_t monotonic_ns) noexcept nogil:
+cdef void dial_back(PeerLinks* n, Transport* t, const RosterEntry* announced, int64_t monotonic_ns) noexcept nogil:
     """Also dial an unreachable peer at the IP address from which that peer has connected to this host.
 
-    `claim` is the address that the peer announced as its own, and supplies the port.
+    `announced` is the address that the peer announced as its own, and supplies the port.
     """
-    cdef const RosterEntry* entry = roster_find(&n.roster, claim.id)
-    cdef Destination claimed, source
+    cdef const RosterEntry* entry = roster_find(&n.roster, announced.id)
+    cdef Destination stated, source
     cdef PeerStatistics link
     cdef SocketAddress numeric
-    if entry == NULL or not transport_statistics(t, claim.id, &link):
+    if entry == NULL or not transport_statistics(t, announced.id, &link):
         return
     if link.connected or monotonic_ns - link.since_ns < UNREACHABLE_NS:
         return
-    memset(&claimed, 0, sizeof(claimed))
-    roster_split(claim, claimed.host, &claimed.port)
-    source = claimed
+    memset(&stated, 0, sizeof(stated))
+    roster_split(announced, stated.host, &stated.port)
+    source = stated
     if (
-        tcp_resolve(claimed.host, claimed.port, &numeric.storage, &numeric.bytes)
-        and peer_source_host(t, claim.id, source.host, sizeof(source.host)) and strcmp(source.host, claimed.host) != 0
+        tcp_resolve(stated.host, stated.port, &numeric.storage, &numeric.bytes)
+        and peer_source_host(t, announced.id, source.host, sizeof(source.host)) and strcmp(source.host, stated.host) != 0
     ):
         connect(n, t, entry, &source)
 
@@ -189,7 +190,7 @@ cdef void links_meet(
 
 cdef void let_go(PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil:
     cdef Leaving gone
-    cdef size_t i = n.dialled.size, at
+    cdef size_t i = n.dialled.size, at, group
     while i > 0:
         i -= 1
         at = leaving_at(n, n.dialled.data[i])
@@ -201,6 +202,8 @@ cdef void let_go(PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64
             gone.until_ns = monotonic_ns + LEAVE_NS
             n.leaving.push(gone)
         elif n.leaving.data[at].until_ns <= monotonic_ns:
+            for group in range(replicas.size):      # the transport reports nothing about a peer that it has forgotten
+                peer_requests_cancel(replicas.data[group].peer_requests, n.dialled.data[i])
             transport_remove_peer(t, n.dialled.data[i])
             n.leaving.remove(at)
             n.dialled.remove(i)

@@ -11,7 +11,7 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from tenure._core.blob cimport Blob
 from tenure._core.evaluation cimport Builds
 from tenure._core.vec cimport Vec
-from tenure._host.member cimport Member
+from tenure._host.group.member cimport Member
 from tenure._net.handshake cimport Refusal, Refused
 
 cdef enum:
@@ -57,6 +57,7 @@ cdef struct PeerInfo:
     bint greeted                # the peer has sent a greeting; `greeting` is the latest
     Greeting greeting
     int64_t greeted_ns          # CLOCK_MONOTONIC: when `greeting` arrived; peers repeat theirs every two seconds
+    int64_t progressed_ns       # CLOCK_MONOTONIC: when a slow frame to or from the peer last made progress
     Refused here                # this host's last refusal of the peer's handshake; its code is REFUSAL_NONE if none
     Refused there               # the peer's last refusal of this host's handshake
     # CLOCK_MONOTONIC: when this host last refused the peer. While the cause lasts, that happens every second.
@@ -86,6 +87,7 @@ cdef bint peer_info_greeted(
     PeerInfos* a, const Member* m, uint64_t id, const char* bytes, uint32_t size, bint stranger) noexcept nogil
 cdef void peer_info_refused(PeerInfos* a, uint64_t id, const Refused* refused, bint here) noexcept nogil
 cdef void peer_info_reached(PeerInfos* a, uint64_t id) noexcept nogil
+cdef void peer_info_progressed(PeerInfos* a, uint64_t id, int64_t monotonic_ns) noexcept nogil
 # Forgets all peer info, because this host has a new id.
 cdef void peer_info_forget(PeerInfos* a) noexcept nogil
 cdef const PeerInfo* peer_info_of(const PeerInfos* a, uint64_t id) noexcept nogil

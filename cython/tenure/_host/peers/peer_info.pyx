@@ -19,7 +19,7 @@ from libc.string cimport memcmp, memcpy, memset
 from tenure._core.blob cimport Blob, blob_copy
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.evaluation cimport HEARD_ALL, HEARD_SOME, HEARD_VOTERS
-from tenure._host.peers.roster cimport RosterEntry, roster_find
+from tenure._host.state.roster cimport RosterEntry, roster_find
 from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_GROUPS, REFUSAL_MEMBER, REFUSAL_NONE, REFUSAL_STALE, Refusal
 from tenure._net.transport cimport PeerStatistics, transport_statistics
 from tenure._raft.membership_status cimport raft_is_behind, raft_is_blank, raft_is_founding, raft_missing_founders, raft_refusal
@@ -83,6 +83,12 @@ cdef void peer_info_reached(PeerInfos* a, uint64_t id) noexcept nogil:
     cdef PeerInfo* one = meet(a, id)
     if one != NULL:
         one.there.code = REFUSAL_NONE
+
+
+cdef void peer_info_progressed(PeerInfos* a, uint64_t id, int64_t monotonic_ns) noexcept nogil:
+    cdef PeerInfo* one = meet(a, id)
+    if one != NULL:
+        one.progressed_ns = monotonic_ns
 
 
 cdef void peer_info_forget(PeerInfos* a) noexcept nogil:

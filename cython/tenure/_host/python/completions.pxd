@@ -4,14 +4,14 @@ A *submission* is a request to the host's loop. A *waiter* is the reference-coun
 """
 
 from tenure._core.queue cimport Queue
-from tenure._host.waiter cimport Inbox, Waiter
+from tenure._host.state.waiter cimport Inbox, Waiter
 
 
 cdef class CompletionInbox:
     cdef Inbox* inbox           # this object owns one reference to the inbox; the pointer is set only once
 
 
-cdef class Claim:
+cdef class SubmissionHandle:
     cdef Waiter* waiter         # this object owns one reference to the waiter; the pointer is set only once
 
 

@@ -9,7 +9,7 @@ from libc.stdint cimport uint64_t
 
 from tenure._core.queue cimport Queue, queue_open, queue_pop_batch
 from tenure._core.wakeup cimport loop_wakeup_arm, loop_wakeup_drain, loop_wakeup_open
-from tenure._host.waiter cimport Waiter, inbox_new, inbox_release, waiter_give_up, waiter_release
+from tenure._host.state.waiter cimport Waiter, inbox_new, inbox_release, waiter_give_up, waiter_release
 
 cdef enum:
     INBOX = 65536
@@ -77,7 +77,7 @@ cdef class CompletionInbox:
 
 
 @cython.final
-cdef class Claim:
+cdef class SubmissionHandle:
     """A handle with which a caller abandons a pending submission. A submission that has not started is cancelled."""
 
     def __dealloc__(self):

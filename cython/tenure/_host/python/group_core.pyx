@@ -1,7 +1,7 @@
 """`GroupCore`: Python's handle of one member, for submitting, waiting and reading its gauges.
 
 A call becomes a *submission*, a request in the queue of the host's loop. A *waiter* carries the outcome back to the caller
-(_host/waiter.pxd). *Gauges* are the counters and current values that a member publishes for monitoring. A `Lease` holds
+(_host/state/waiter.pxd). *Gauges* are the counters and current values that a member publishes for monitoring. A `Lease` holds
 the instant until which local reads are allowed (_core/lease.pxd).
 
 The GIL is released while a caller waits. Outcomes are `(code, index, term, leader, value)` tuples, which `tenure.engine`
@@ -22,15 +22,17 @@ from tenure._core.lease cimport Lease, lease_retain
 from tenure._core.posix cimport getpid
 from tenure._core.queue cimport PUSHED, queue_push
 from tenure._core.wakeup cimport loop_wakeup_notify
-from tenure._host.gauges cimport gauge_get, gauges_copy
-from tenure._host.timings cimport history_report
-from tenure._host.member cimport OUTCOME_GIVEN_UP, MemberGauges
-from tenure._host.peers.roster cimport RosterView
-from tenure._host.python.completions cimport Claim, CompletionInbox, take_outcome
+from tenure._host.group.member cimport OUTCOME_GIVEN_UP, MemberGauges
+from tenure._host.python.completions cimport CompletionInbox, SubmissionHandle, take_outcome
+from tenure._host.state.gauges cimport gauge_get, gauges_copy
+from tenure._host.state.roster cimport RosterView
+from tenure._host.state.timings cimport history_report
+from tenure._host.state.waiter cimport (
+    Waiter, inbox_retain, waiter_free, waiter_give_up, waiter_new, waiter_release, waiter_wait,
+)
 from tenure._host.submissions cimport (
     SUBMIT_ADD_DEPENDENT, SUBMIT_DROP_DEPENDENT, SUBMIT_MEMBERS, SUBMIT_READ, Submission, host_submit, submission_free,
 )
-from tenure._host.waiter cimport Waiter, inbox_retain, waiter_free, waiter_give_up, waiter_new, waiter_release, waiter_wait
 from tenure._raft.types cimport OK
 
 import threading
@@ -237,16 +239,16 @@ cdef class GroupCore:
 
     def post(
             self, int kind, bytes data, uint64_t argument, CompletionInbox inbox not None, uint64_t tag, bint wakes=True
-    ) -> Claim:
+    ) -> SubmissionHandle:
         """Submit without waiting. The outcome arrives in `inbox` under `tag`.
 
         If `wakes` is False, a sleeping host sees the submission only after a call of `wake`, or at its next tick.
         """
-        cdef Claim claim = Claim.__new__(Claim)
-        # A waiter has two references. `claim` takes the caller's reference. The host's reference goes into the inbox with
+        cdef SubmissionHandle handle = SubmissionHandle.__new__(SubmissionHandle)
+        # A waiter has two references. `handle` takes the caller's reference. The host's reference goes into the inbox with
         # the outcome.
-        claim.waiter = self.submit(kind, data, argument, inbox, tag, None, wakes)
-        return claim
+        handle.waiter = self.submit(kind, data, argument, inbox, tag, None, wakes)
+        return handle
 
     def wake(self) -> None:
         """Wake the host, so that it takes the posted submissions.
@@ -269,5 +271,5 @@ cdef class GroupCore:
         return gauges
 
     def history(self) -> dict:
-        """The member's latency histograms, and the last periods in which its lease had lapsed; see `_host/timings.pxd`."""
+        """The member's latency histograms, and the last lapses of its lease; see `_host/state/timings.pxd`."""
         return history_report(&self.member.history)

@@ -5,7 +5,7 @@ from libcpp.atomic cimport atomic
 
 from tenure._core.queue cimport Queue
 from tenure._core.state_machine cimport NativeMachine
-from tenure._host.member cimport Member
+from tenure._host.group.member cimport Member
 from tenure._host.python.group_core cimport GroupCore
 from tenure._host.python.options cimport WalOptions
 from tenure._net.tls cimport SecureContext

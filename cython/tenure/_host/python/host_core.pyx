@@ -9,7 +9,7 @@ Thread safety does not rely on the GIL. The fields that change after constructio
 popped under the lock of the object that owns the queue (`cython.critical_section`, which costs nothing where there is a
 GIL).
 
-A *machine* is a group's state machine. The *roster* is the table of the members' addresses (_host/peers/roster.pyx). A
+A *machine* is a group's state machine. The *roster* is the table of the members' addresses (_host/state/roster.pyx). A
 *further* group is any group after the first. A *submission* is a request in the queue of the host's loop.
 """
 
@@ -34,29 +34,29 @@ from tenure._core.queue cimport Queue
 from tenure._core.state_machine cimport NativeMachine
 from tenure._core.wakeup cimport loop_wakeup_notify, wakeup_notify, wakeup_wait
 from tenure._host.arrivals cimport host_listen
-from tenure._host.evaluator cimport evaluator_new
-from tenure._host.forwarder cimport forwarder_new
 from tenure._host.front_end cimport MAX_FRONT_ENDS, FrontEnd, HostContext
-from tenure._host.gauges cimport gauge_set
-from tenure._host.host cimport host_free, host_new, host_start, host_stop
+from tenure._host.group.member cimport Event, Member, gauges_new
+from tenure._host.group.timekeeper cimport timekeeper_open
+from tenure._host.host cimport host_free, host_new, host_start, host_stop, host_unlock
 from tenure._host.host_state cimport MAX_GROUPS, HostConfig
-from tenure._host.member cimport Event, Member, gauges_new
-from tenure._host.peer_requests cimport peer_requests_new
+from tenure._host.machines.python_machine cimport python_face, python_open
 from tenure._host.peers.identity cimport Identity
 from tenure._host.peers.links cimport links_follow, links_give
-from tenure._host.peers.roster cimport ROSTER_FULL, ROSTER_MALFORMED, ROSTER_MEMBERS, RosterCode, roster_claim, roster_set
 from tenure._host.python.completions cimport popped
 from tenure._host.python.group_core cimport GroupCore
 from tenure._host.python.options cimport WalOptions, set_options
-from tenure._host.python_machine cimport python_face, python_open
-from tenure._host.replica cimport Replica
+from tenure._host.requests.evaluator cimport evaluator_new
+from tenure._host.requests.forwarder cimport forwarder_new
+from tenure._host.requests.peer_requests cimport peer_requests_new
+from tenure._host.requests.replica cimport Replica
 from tenure._host.snapshots.scheduling cimport snapshots_load
+from tenure._host.state.gauges cimport gauge_set
+from tenure._host.state.roster cimport ROSTER_FULL, ROSTER_MALFORMED, ROSTER_MEMBERS, RosterCode, roster_set_own, roster_set
 from tenure._host.submissions cimport (
     SUBMIT_ASSIGN, SUBMIT_CAMPAIGN, SUBMIT_CHANGE, SUBMIT_CREDENTIALS, SUBMIT_DELIVER, SUBMIT_MEET,
     SUBMIT_MEMBERSHIP_STATUS, SUBMIT_PEERS, SUBMIT_PROPOSE, SUBMIT_READ, SUBMIT_RELEASE_GRANT, SUBMIT_SNAPSHOT,
     SUBMIT_STEP_DOWN, SUBMIT_TRANSFER, Submission, host_submit, submission_free,
 )
-from tenure._host.timekeeper cimport timekeeper_open
 from tenure._net.tls cimport SecureContext, tls_context_retain
 from tenure._net.transport cimport TransportConfig, transport_port
 from tenure._raft.conf_change cimport conf_change_check, conf_change_encode
@@ -401,7 +401,7 @@ cdef class HostCore(GroupCore):
         identity.peer_infos = &self.host.peer_infos
         identity.start_counter = self.host.directory.start_counter
         told = written((reached[0], reached[1] or self.port))
-        if tells_address and roster_claim(
+        if tells_address and roster_set_own(
                 &self.host.peer_links.roster, self.member.id, config.start_counter, told, len(told)) == ROSTER_MALFORMED:
             raise ValueError(f"{told!r} is not a valid address for this member")
         links_follow(&self.host.peer_links, &self.host.replicas, self.host.transport, clock_monotonic_ns())
@@ -455,12 +455,12 @@ cdef class HostCore(GroupCore):
         # release: pairs with the exchange of `running` in `close`, so that the closing thread sees the started threads
         self.running.store(1, memory_order_release)
 
-    def close(self, bint at_once, int64_t limit_ns=-1) -> None:
+    def close(self, bint at_once, int64_t limit_ns=-1, last_step=None) -> None:
         """Stop the host's threads and wait for them to end. Every pending submission gets an outcome.
 
         If several threads call this, one stops the host and the others return at once.
         Unless `at_once`, the shutdown is graceful and takes at most `limit_ns`; if that is negative, at most the option
-        `shutdown_limit_ns`.
+        `shutdown_limit_ns`. `last_step` is called when the host has stopped, while the directory is still locked.
         """
         self.check_fork()
         # release: pairs with the loads in the `submit` methods. If a push fails because the queue is closed, the
@@ -475,6 +475,11 @@ cdef class HostCore(GroupCore):
         with nogil:
             host_stop(self.host, at_once)
         wakeup_notify(&self.host.shared.applies_wakeup)
+        try:
+            if last_step is not None:
+                last_step()
+        finally:
+            host_unlock(self.host)
 
     def hurry(self) -> None:
         """Turn a graceful shutdown, for which another thread waits in `close`, into a forced stop.

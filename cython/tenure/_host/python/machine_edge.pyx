@@ -4,7 +4,7 @@ A *batch* holds committed entries, asks for a snapshot (a *dump*), or names a sn
 *pieces*, the byte strings that the machine gave for the dump.
 
 One thread takes a batch, applies it and reports, in that order. Each restore of a snapshot begins a new *generation*
-(_host/python_machine.pyx). A report belongs to the generation of the last batch taken, and the loop ignores reports of
+(_host/machines/python_machine.pyx). A report belongs to the generation of the last batch taken, and the loop ignores reports of
 older generations. Only `next_work` waits for the loop; other calls wait only while the loop's request queue is full.
 """
 
@@ -18,14 +18,19 @@ from libcpp.atomic cimport memory_order_acquire
 from tenure._core.blob cimport Blob, blob_new
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.wakeup cimport wakeup_wait
-from tenure._host.gauges cimport gauge_set
-from tenure._host.member cimport BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, OUTCOME_OK, OUTCOME_REFUSED, Applied, ApplyBatch
-from tenure._host.member_state cimport OUTCOME_NO_ANSWER
-from tenure._host.python.host_core cimport HostCore
-from tenure._host.python_machine cimport PIECES_MAGIC, apply_batch_free, pieces_add, pieces_new
-from tenure._host.submissions cimport (
-    SUBMIT_APPLIED, SUBMIT_DUMPED, SUBMIT_FAIL, SUBMIT_HASHED, SUBMIT_RAISED, Submission, host_submit, submission_free,
+from tenure._host.group.member cimport (
+    BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, OUTCOME_OK, OUTCOME_REFUSED, Applied, ApplyBatch,
 )
+from tenure._host.machines.code_notes cimport code_note_add
+from tenure._host.machines.python_machine cimport PIECES_MAGIC, apply_batch_free, pieces_add, pieces_new
+from tenure._host.python.host_core cimport HostCore
+from tenure._host.state.gauges cimport gauge_get, gauge_set
+from tenure._host.state.member_state cimport OUTCOME_NO_ANSWER, MachineSettings
+from tenure._host.submissions cimport (
+    AWAITS_CHECK, DUMP_AFTER_ROLLBACK, FROM_ENVIRONMENT, IS_SOUND, SUBMIT_APPLIED, SUBMIT_CHECKED, SUBMIT_DUMPED, SUBMIT_FAIL,
+    SUBMIT_HASHED, SUBMIT_RAISED, Submission, host_submit, submission_free,
+)
+from tenure._raft.log cimport log_term
 from tenure._raft.raft cimport raft_last_index
 from tenure._raft.types cimport Entry, entry_bytes
 from tenure._storage.error cimport STORAGE_OK, StorageError, storage_exception
@@ -148,18 +153,46 @@ cdef class MachineEdge:
         self.directory = core.host.directory[0]
         self.first_index = core.member.snapshots.latest.index
         self.first_term = core.member.snapshots.latest.term
-        self.has_log = raft_last_index(core.member.raft) != 0
+        self.last_index = raft_last_index(core.member.raft)
 
     def __dealloc__(self):
         apply_batch_free(self.ahead)
 
-    def start_with(self) -> tuple | None:
-        """Return (index, iterator over the contents) of the snapshot that this member starts from, or None."""
-        if self.first_index == 0:
-            return None
-        return self.first_index, SnapshotPieces(self, self.first_index, self.first_term)
+    def first_pieces(self) -> SnapshotPieces:
+        """Return an iterator over the snapshot at `first_index`, which this member starts from."""
+        return SnapshotPieces(self, self.first_index, self.first_term)
+
+    # ---- before the host starts
+
+    def term_at(self, uint64_t index) -> int:
+        """Return the term of the log's entry at `index`; 0 if it has none."""
+        cdef uint64_t term = 0
+        return term if log_term(&self.core.member.raft.log, index, &term) else 0
+
+    def configure(
+            self, *, uint64_t fingerprint, uint64_t skip_up_to, uint64_t start_index, int64_t backlog_limit_ns,
+            bint has_own_start) -> None:
+        """Set the fields of `MachineSettings` (_host/state/member_state.pxd)."""
+        self.core.member.python.settings = MachineSettings(
+            fingerprint, skip_up_to, start_index, backlog_limit_ns, has_own_start)
+
+    def remember(self, uint64_t passed, uint64_t term, uint64_t fingerprint) -> None:
+        """Add what the directory has beside the log: an index that a leader has applied, and the code of one term."""
+        self.core.member.python.passed = max(self.core.member.python.passed, min(passed, self.last_index))
+        if fingerprint != 0 and not code_note_add(self.core.member, term, fingerprint):
+            raise MemoryError("no memory for a member")
 
     # ---- taking work
+
+    @property
+    def passed(self) -> int:
+        """The highest index that a leader is known to have applied or skipped."""
+        return gauge_get(&self.core.member.python.passed)
+
+    @property
+    def first_leader_term(self) -> int:
+        """The term of the first leader that this process has known; 0 if none yet."""
+        return gauge_get(&self.core.member.python.first_term)
 
     cdef ApplyBatch* pop(self) noexcept:
         """Return the next batch, or null.
@@ -260,7 +293,8 @@ cdef class MachineEdge:
 
         `results` has one item for each of the `len(results)` entries that end at `index`, in log order. An item is None,
         the answer as bytes, or a tuple that holds, as bytes, the reason why the machine refused the command. For any other
-        item, or one that is too large, the command's caller learns that the answer is lost.
+        item, or one that is too large, the command's caller learns that the answer is lost. The item of a skipped command
+        describes its exception.
         """
         cdef tuple fixed = tuple(results)     # a copy, which other threads cannot change
         cdef Submission* s = self.prepare(SUBMIT_APPLIED, index)
@@ -283,20 +317,26 @@ cdef class MachineEdge:
             raise
         self.submit(s)
 
-    def went_wrong(self, uint64_t index) -> None:
+    def went_wrong(self, uint64_t index, bint is_from_environment, bint wants_dump) -> None:
         """Report that the state machine raised an exception, which leaves its state unreliable.
 
         `index` is the index of the command that raised, or 0 if that may have been any of several commands.
+        `is_from_environment`: the same code need not raise this exception every time.
+        `wants_dump`: a snapshot is to follow the rollback, so that the next one has less to replay.
         """
+        cdef Submission* s = self.prepare(SUBMIT_RAISED, index)
+        s.flags = (FROM_ENVIRONMENT if is_from_environment else 0) | (DUMP_AFTER_ROLLBACK if wants_dump else 0)
         self.raised = True
-        self.submit(self.prepare(SUBMIT_RAISED, index))
+        self.submit(s)
 
-    def dumped(self, uint64_t index, list pieces) -> None:
+    def dumped(self, uint64_t index, list pieces, bint awaits_check=False) -> None:
         """Hand the host the snapshot that a DUMP of `next_work` asked for.
 
         `pieces` is the state with everything up to `index` applied, as byte strings, or None if the dump failed.
+        With `awaits_check`, the snapshot is not written before `checked` allows it.
         """
         cdef Submission* s = self.prepare(SUBMIT_DUMPED, index)
+        s.flags = AWAITS_CHECK if awaits_check else 0
         try:
             if pieces is not None:
                 s.dump = pieces_new()
@@ -306,6 +346,13 @@ cdef class MachineEdge:
         except BaseException:
             submission_free(s)
             raise
+        self.submit(s)
+
+    def checked(self, uint64_t index, bint is_sound, int64_t rest_ns) -> None:
+        """Report whether the snapshot at `index` can be loaded, and how long the next one should wait. Any thread."""
+        cdef Submission* s = self.prepare(SUBMIT_CHECKED, index)
+        s.flags = IS_SOUND if is_sound else 0
+        s.rest_ns = rest_ns
         self.submit(s)
 
     def hashed(self, uint64_t index, uint64_t state_hash) -> None:

@@ -5,8 +5,8 @@ A *dump* is a state machine's frozen state, which the snapshot thread writes to 
 
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._host.member_state cimport Member
-from tenure._host.snapshots.snapshotter cimport SnapshotJob
+from tenure._host.state.member_state cimport Member
+from tenure._host.workers.snapshotter cimport SnapshotJob
 from tenure._raft.types cimport Snapshot
 from tenure._storage.directory cimport Directory
 from tenure._storage.error cimport StorageError
@@ -18,8 +18,11 @@ cdef bint snapshots_step(Member* m, int64_t monotonic_ns) noexcept nogil
 # Asks for a snapshot of all that is applied. Returns the index that the snapshot will cover; 0 if the member takes none.
 cdef uint64_t snapshots_request(Member* m) noexcept nogil
 # Call when a Python state machine's thread delivers the dump that was requested. Takes ownership of `dump`, and queues
-# it for writing. A null `dump` counts as a failed snapshot.
-cdef void snapshots_dumped(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil
+# it for writing. A null `dump` counts as a failed snapshot. With `awaits_check`, it is queued by `snapshots_checked`.
+cdef void snapshots_dumped(Member* m, void* dump, bint awaits_check, int64_t monotonic_ns) noexcept nogil
+# Call when it is known whether the dump at `index` can be loaded. For `rest_ns`, the number of entries makes no snapshot due.
+# After a failure, only a new request starts one in that time.
+cdef void snapshots_checked(Member* m, uint64_t index, bint is_sound, int64_t rest_ns, int64_t monotonic_ns) noexcept nogil
 # Handles a finished JOB_WRITE, and takes the job over. Returns 0, or the code that the member must fail with.
 cdef int snapshots_done(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nogil
 # Recomputes how much of the in-memory log is kept for lagging members.

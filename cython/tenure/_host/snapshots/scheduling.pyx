@@ -15,7 +15,8 @@ active member needs them, but never more than 64 MiB. More is kept for a member 
 
 A snapshot that fails for lack of memory or space is counted and retried later, because the log is complete without it. A
 disk error stops the member. A machine that cannot dump keeps its whole log. A Python machine makes its dump on
-its own thread, between two batches.
+its own thread, between two batches. It may have the dump wait until it has shown that it can load it, and may ask for a rest
+in proportion to what the snapshot has cost.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -25,11 +26,11 @@ from libc.string cimport memcpy, memset
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.state_machine cimport MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK
 from tenure._core.vec cimport Vec
-from tenure._host.gauges cimport gauge_add, gauge_set
-from tenure._host.log_writer cimport WriteJob, write_job_free, writer_push
-from tenure._host.member_state cimport Member
-from tenure._host.python_machine cimport python_ask_dump
-from tenure._host.snapshots.snapshotter cimport JOB_WRITE, SNAPSHOT_STOPPED, SnapshotJob, snapshot_job_free, snapshotter_push
+from tenure._host.machines.python_machine cimport python_ask_dump
+from tenure._host.state.gauges cimport gauge_add, gauge_set
+from tenure._host.state.member_state cimport Member
+from tenure._host.workers.log_writer cimport WriteJob, write_job_free, writer_push
+from tenure._host.workers.snapshotter cimport JOB_WRITE, SNAPSHOT_STOPPED, SnapshotJob, snapshot_job_free, snapshotter_push
 from tenure._raft.log cimport log_term
 from tenure._raft.raft cimport raft_compact, raft_note_snapshot
 from tenure._raft.state cimport SNAPSHOT, Progress
@@ -179,15 +180,19 @@ cdef bint takes_any(const Member* m) noexcept nogil:
     return (m.machine.dump_begin != NULL or m.python.dumps) and m.snapshots.every != 0
 
 
-cdef bint due(const Member* m) noexcept nogil:
-    cdef uint64_t applied = m.raft.log.applied
+cdef bint may_begin(const Member* m, int64_t monotonic_ns) noexcept nogil:
     return (
-        takes_any(m) and m.python.behind == 0 and not m.snapshots.running
+        takes_any(m) and not m.snapshots.running and monotonic_ns >= m.snapshots.retry_ns
         and m.transfer.installing == 0 and m.raft.log.pending_snapshot == NULL
-        and applied >= m.snapshots.latest.index and (
-            m.snapshots.renew or applied - m.snapshots.latest.index >= m.snapshots.every
-            or m.snapshots.latest.index < m.snapshots.requested
-            or (m.snapshots.applied_bytes >= DUE_BYTES and applied > m.snapshots.latest.index))
+        and m.raft.log.applied >= max(m.snapshots.latest.index, m.python.settings.start_index)
+    )
+
+
+cdef bint due(const Member* m, int64_t monotonic_ns) noexcept nogil:
+    cdef uint64_t entries = m.raft.log.applied - m.snapshots.latest.index
+    return may_begin(m, monotonic_ns) and m.python.behind == 0 and (
+        m.snapshots.renew or (entries >= m.snapshots.every and monotonic_ns >= m.snapshots.spaced_ns)
+        or m.snapshots.latest.index < m.snapshots.requested or (m.snapshots.applied_bytes >= DUE_BYTES and entries != 0)
     )
 
 
@@ -201,15 +206,33 @@ cdef uint64_t snapshots_request(Member* m) noexcept nogil:
 
 cdef void snapshots_count_failure(Member* m, int64_t monotonic_ns) noexcept nogil:
     m.snapshots.retry_ns = monotonic_ns + RETRY_NS
+    m.snapshots.has_failed = True
     gauge_add(&m.gauges.snapshots_failed, 1)
 
 
-cdef void snapshots_dumped(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil:
-    m.snapshots.running = m.python.dumping = False
-    if dump == NULL:
-        snapshots_count_failure(m, monotonic_ns)
+cdef void snapshots_dumped(Member* m, void* dump, bint awaits_check, int64_t monotonic_ns) noexcept nogil:
+    cdef SnapshotJob* job = new_job(m, dump)
+    m.python.dumping = False
+    m.python.dumped_index = m.raft.log.applied
+    if job != NULL and awaits_check:
+        m.python.unchecked = job
     else:
-        write(m, dump, monotonic_ns)
+        write(m, job, monotonic_ns)
+
+
+cdef void snapshots_checked(Member* m, uint64_t index, bint is_sound, int64_t rest_ns, int64_t monotonic_ns) noexcept nogil:
+    cdef SnapshotJob* job = m.python.unchecked
+    if job != NULL and job.snapshot.index == index:
+        m.python.unchecked = NULL
+        if not is_sound:
+            snapshot_job_free(job)
+            job = NULL
+        write(m, job, monotonic_ns)
+    if is_sound:
+        m.snapshots.spaced_ns = monotonic_ns + rest_ns
+    else:
+        m.snapshots.retry_ns = monotonic_ns + rest_ns
+        m.snapshots.requested = max(m.snapshots.requested, index)
 
 
 cdef void begin(Member* m, int64_t monotonic_ns) noexcept nogil:
@@ -217,17 +240,16 @@ cdef void begin(Member* m, int64_t monotonic_ns) noexcept nogil:
     if m.python.present:
         m.snapshots.running = python_ask_dump(m)
     else:
-        write(m, m.machine.dump_begin(m.machine.self), monotonic_ns)
+        write(m, new_job(m, m.machine.dump_begin(m.machine.self)), monotonic_ns)
 
 
-cdef void write(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil:
-    """Hand a dump of everything applied so far to the snapshot thread. Takes over the dump."""
+cdef SnapshotJob* new_job(Member* m, void* dump) noexcept nogil:
+    """Return the job that writes a dump of everything applied so far, or null. Takes over the dump, which may be null."""
     cdef SnapshotJob* job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     if job == NULL:
         if dump != NULL:
             m.machine.dump_close(dump)
-        snapshots_count_failure(m, monotonic_ns)
-        return
+        return NULL
     job.kind = JOB_WRITE
     job.group = m.group
     job.machine = m.machine
@@ -237,14 +259,20 @@ cdef void write(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil:
     # which `renew` indicates.
     job.keep_from = m.snapshots.previous.index if m.snapshots.renew else m.snapshots.latest.index
     job.dump = dump
-    if dump == NULL or not log_term(&m.raft.log, job.snapshot.index, &job.snapshot.term) or not snapshotter_push(
-            m.snapshots.snapshotter, job):
+    if dump == NULL or not log_term(&m.raft.log, job.snapshot.index, &job.snapshot.term):
         snapshot_job_free(job)
-        snapshots_count_failure(m, monotonic_ns)
-        return
-    m.snapshots.running = True
+        return NULL
     m.snapshots.applied_bytes = 0
     m.snapshots.cut_bytes = m.snapshots.total_bytes
+    return job
+
+
+cdef void write(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nogil:
+    """Hand the job to the snapshot thread. Null counts as a failed snapshot."""
+    m.snapshots.running = job != NULL and snapshotter_push(m.snapshots.snapshotter, job)
+    if not m.snapshots.running:
+        snapshot_job_free(job)
+        snapshots_count_failure(m, monotonic_ns)
 
 
 cdef bint unpin(Member* m) noexcept nogil:
@@ -266,7 +294,11 @@ cdef bint snapshots_step(Member* m, int64_t monotonic_ns) noexcept nogil:
         return False
     if m.snapshots.pinned != 0 and not m.snapshots.running and takes_any(m):
         unpin(m)                # a failure (out of memory) is ignored: the log writer reports the old segments again
-    if due(m) and monotonic_ns >= m.snapshots.retry_ns:
+    if m.python.dump_after_rollback and not m.python.restoring and m.python.handed >= m.raft.log.applied:
+        m.python.dump_after_rollback = False
+        if may_begin(m, monotonic_ns) and m.raft.log.applied > m.snapshots.latest.index:
+            begin(m, monotonic_ns)
+    if due(m, monotonic_ns):
         begin(m, monotonic_ns)
     return m.snapshots.compact_to != 0 and compact_some(m)
 
@@ -294,6 +326,7 @@ cdef int written(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nog
         snapshot_job_free(job)
         snapshots_count_failure(m, monotonic_ns)
         return OK if snapshots_is_harmless(code) else code
+    m.snapshots.has_failed = False
     if job.snapshot.index == m.snapshots.latest.index:
         m.snapshots.renew = False
     if job.snapshot.index > m.snapshots.latest.index:

@@ -2,8 +2,8 @@
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._host.member_state cimport Member
-from tenure._host.snapshots.snapshotter cimport SnapshotJob
+from tenure._host.state.member_state cimport Member
+from tenure._host.workers.snapshotter cimport SnapshotJob
 from tenure._raft.types cimport Message, Snapshot
 
 cdef enum:

@@ -27,10 +27,10 @@ from libc.string cimport memcpy, memset
 
 from tenure._core.state_machine cimport MACHINE_OK
 from tenure._core.vec cimport Vec
-from tenure._host.gauges cimport gauge_add, gauge_set
-from tenure._host.member_state cimport Download, Member, SnapshotPeer, Transfer
 from tenure._host.snapshots.scheduling cimport snapshots_count_failure, snapshots_forget, snapshots_is_harmless
-from tenure._host.snapshots.snapshotter cimport (
+from tenure._host.state.gauges cimport gauge_add, gauge_set
+from tenure._host.state.member_state cimport Download, Member, SnapshotPeer, Transfer
+from tenure._host.workers.snapshotter cimport (
     JOB_DISCARD, JOB_FORGET, JOB_RESUME, JOB_SERVE, JOB_STORE, SNAPSHOT_STOPPED, SnapshotJob, snapshot_job_free,
     snapshotter_push,
 )

@@ -1,4 +1,4 @@
-"""BITFIELD: integers of any width at any bit of a string, read, set and added to."""
+"""BITFIELD and BITFIELD_RO: get, set and increment integers of any width at any bit offset of a string."""
 
 from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memcpy, memset
@@ -21,7 +21,7 @@ cdef extern from *:
 
 
 cdef enum:
-    FEW_WRITES = 64             # each copies the whole string, but only its own bytes go to the log
+    FEW_WRITES = 64             # up to this many writes run in place: each copies the whole string, but logs only its own bytes
 
 cdef enum Action:
     GET, SET, INCREMENT
@@ -35,7 +35,7 @@ cdef struct Field:
     bint is_signed
     uint32_t width
     uint64_t offset
-    int64_t number              # to set, or to add
+    int64_t number              # the value of SET, or the increment of INCRBY
 
 
 # ---------------------------------------------------------------------------------------------------------- arguments
@@ -57,7 +57,7 @@ cdef bint take_type(Call* c, Key word, Field* f) noexcept nogil:
 
 
 cdef bint take_offset(Call* c, Key word, Field* f) noexcept nogil:
-    """`#3`: where the fourth field of this width begins."""
+    """Parse a bit offset. With the prefix `#`, the offset counts fields of this width: `#3` is the fourth field."""
     cdef bint counts_fields = word.size != 0 and word.bytes[0] == c"#"
     cdef int64_t offset
     word.bytes += counts_fields
@@ -128,7 +128,7 @@ cdef Wide read_field(Key value, const Field* f) noexcept nogil:
 
 
 cdef Wide as_number(uint64_t bits, const Field* f) noexcept nogil:
-    """The lowest bits of a field's width."""
+    """Interpret the lowest `f.width` bits of `bits` as a number of the field's type."""
     cdef uint32_t unused = 64 - f.width
     if f.is_signed:
         return <Wide>(<int64_t>(bits << unused) >> unused)
@@ -145,7 +145,7 @@ cdef void put_bits(uint8_t* bytes, uint64_t offset, uint32_t width, uint64_t bit
 
 
 cdef bint write_field(Call* c, const Field* f, uint64_t bits) noexcept nogil:
-    """The string must be long enough."""
+    """Write `bits` into the field. The string must already reach the end of the field."""
     cdef bint refused
     cdef Key value = string_of(c, find_typed(c, c.arguments[1], TYPE_STRING, &refused)), chunk
     cdef uint64_t first = f.offset // 8, last = (f.offset + f.width - 1) // 8
@@ -158,7 +158,7 @@ cdef bint write_field(Call* c, const Field* f, uint64_t bits) noexcept nogil:
 
 
 cdef bint fit(const Field* f, Wide* number) noexcept nogil:
-    """Makes a number one that the field can hold. False: it must not be written."""
+    """Apply the OVERFLOW mode to `number`, so that it fits the field. Returns False on an overflow in the mode FAIL."""
     cdef Wide one = 1
     cdef Wide least = -(one << (f.width - 1)) if f.is_signed else 0
     cdef Wide greatest = (one << (f.width - f.is_signed)) - 1
@@ -172,7 +172,7 @@ cdef bint fit(const Field* f, Wide* number) noexcept nogil:
 
 
 cdef bint answer_field(Call* c, Key value, const Field* f, uint64_t* bits) noexcept nogil:
-    """True: the field changes to `bits`."""
+    """Evaluate one subcommand and append its reply. Returns True if the caller must write `bits` to the field."""
     cdef Wide old = read_field(value, f), fresh
     if f.action == GET:
         reply_integer(c, <int64_t>old)

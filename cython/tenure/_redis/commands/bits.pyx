@@ -75,7 +75,7 @@ cdef void setbit(Call* c) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------------- spans
 
 cdef bint take_unit(Call* c, Key word, int64_t* unit) noexcept nogil:
-    """Parse BYTE or BIT, and return the unit in bits."""
+    """Parse BYTE or BIT, and set `unit` to its size in bits."""
     unit[0] = 1 if is_word(word, b"bit") else 8
     if unit[0] == 1 or is_word(word, b"byte"):
         return True
@@ -84,7 +84,7 @@ cdef bint take_unit(Call* c, Key word, int64_t* unit) noexcept nogil:
 
 
 cdef Span span_of(int64_t start, int64_t end, int64_t unit, uint64_t size) noexcept nogil:
-    """Bounds below 0 count from the end."""
+    """Convert an inclusive range in units of `unit` bits to a span. Negative bounds count from the end."""
     cdef int64_t all = <int64_t>size * 8 // unit
     cdef Span span
     start = max(start + all if start < 0 else start, <int64_t>0)
@@ -107,7 +107,7 @@ cdef uint64_t ones_in(const char* bytes, uint64_t size) noexcept nogil:
 
 
 cdef uint64_t count_ones(Key value, Span span) noexcept nogil:
-    """Count whole bytes, then subtract the bits outside the span in the first and the last."""
+    """Count the set bits of whole bytes, then subtract those outside the span in the first and the last byte."""
     cdef int64_t first = span.first // 8, last = span.last // 8
     cdef uint64_t outside
     if span.first > span.last:
@@ -143,7 +143,7 @@ cdef void bitcount(Call* c) noexcept nogil:
 
 
 cdef int64_t find_bit(Key value, Span span, bint bit) noexcept nogil:
-    """-1: there is none."""
+    """The offset of the first bit in the span that equals `bit`, or -1."""
     cdef char others = 0 if bit else <char>0xFF
     cdef int64_t at = span.first
     while at <= span.last:

@@ -22,7 +22,7 @@ NO_NOTE.size = 0
 
 
 cdef void make(Call* c, const char* name, const Key* arguments, uint32_t count) noexcept nogil:
-    """Run another command with these arguments. The first one takes the place of its name."""
+    """Run the command `name` with these arguments. `arguments[0]` stands in for the name, and is ignored."""
     cdef const Key* own_arguments = c.arguments
     cdef uint32_t own_count = c.count
     cdef Key word
@@ -40,7 +40,7 @@ cdef inline bint is_refused(const Call* c, size_t before) noexcept nogil:
 
 
 cdef uint32_t first_with_something(Call* c, uint32_t begin, uint32_t end, Type type, bint* refused) noexcept nogil:
-    """The first of these arguments that names an existing key; `end` if none does."""
+    """The position of the first argument in [begin, end) that names an existing key, or `end` if none does."""
     cdef uint32_t i
     for i in range(begin, end):
         if not still_lacks(c, c.arguments[i], type) and find_typed(c, c.arguments[i], type, refused) != NULL:
@@ -48,7 +48,7 @@ cdef uint32_t first_with_something(Call* c, uint32_t begin, uint32_t end, Type t
     return end
 
 
-# ------------------------------------------------------------------------------------------- one of several keys' elements
+# ----------------------------------------------------------------------------------------- BLPOP, BRPOP, BZPOPMIN, BZPOPMAX
 
 cdef void pop(Call* c, Type type, const char* name) noexcept nogil:
     cdef uint32_t last = c.count - 1, i
@@ -91,10 +91,10 @@ cdef void bzpopmax(Call* c) noexcept nogil:
     pop(c, TYPE_SORTED_SET, b"zpopmax")
 
 
-# ------------------------------------------------------------------------------------------------------- the same and more
+# --------------------------------------------------------------------------------------- BLMPOP, BZMPOP, BLMOVE, BRPOPLPUSH
 
 cdef void pop_several(Call* c, const char* name) noexcept nogil:
-    """Its arguments are the timeout, followed by those of the non-blocking form."""
+    """BLMPOP and BZMPOP. The arguments are the timeout, followed by those of the non-blocking command `name`."""
     cdef size_t before = c.reply.size
     cdef int64_t timeout_ms, keys
     if not take_timeout(c, c.arguments[1], &timeout_ms):
@@ -102,7 +102,7 @@ cdef void pop_several(Call* c, const char* name) noexcept nogil:
     make(c, name, c.arguments + 1, c.count - 1)
     if is_refused(c, before) or not parse_integer(c.arguments[2], &keys):
         return
-    if c.reply.size - before > 5 or c.full or c.lost:       # longer than a nil reply in either protocol
+    if c.reply.size - before > 5 or c.full or c.lost:       # longer than any nil reply, so something was popped
         return
     c.reply.size = before
     if not wait_for(c, c.arguments + 3, <uint32_t>keys, timeout_ms, False, NO_NOTE):
@@ -118,7 +118,7 @@ cdef void bzmpop(Call* c) noexcept nogil:
 
 
 cdef void move(Call* c, const char* name) noexcept nogil:
-    """Its arguments are those of the non-blocking form, followed by the timeout."""
+    """BLMOVE and BRPOPLPUSH. The arguments are those of the non-blocking command `name`, followed by the timeout."""
     cdef bint refused = False
     cdef int64_t timeout_ms
     if not take_timeout(c, c.arguments[c.count - 1], &timeout_ms):
@@ -133,7 +133,7 @@ cdef void move(Call* c, const char* name) noexcept nogil:
 cdef void blmove(Call* c) noexcept nogil:
     cdef Key side
     cdef uint32_t i
-    for i in range(3, 5):       # LMOVE checks them too, but runs only once there is an element
+    for i in range(3, 5):       # LMOVE checks the directions too, but runs only once there is an element
         side = c.arguments[i]
         if not (is_word(side, b"left") or is_word(side, b"right")):
             reply_syntax(c)

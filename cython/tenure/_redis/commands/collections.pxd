@@ -1,11 +1,11 @@
-"""What the commands of several collection types do in the same way."""
+"""Command implementations that several collection types share."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._redis.call cimport Call
 from tenure._store.state.elements cimport Type
 
-# Whether a reply can have that many elements, if they are empty. False: the reply says that it cannot.
+# Whether `count` empty elements would fit into one reply. If not, replies with an error.
 cdef bint reply_can_hold(Call* c, uint64_t count) noexcept nogil
 # HLEN, SCARD, ZCARD.
 cdef void reply_elements_count(Call* c, Type type) noexcept nogil
@@ -13,6 +13,6 @@ cdef void reply_elements_count(Call* c, Type type) noexcept nogil
 cdef void remove_elements(Call* c, Type type) noexcept nogil
 # HRANDFIELD, ZRANDMEMBER: key [count [`with_values`]]. Replies with random elements, optionally with their values.
 cdef void reply_random_elements(Call* c, Type type, const char* with_values) noexcept nogil
-# LMPOP, ZMPOP: numkeys key [key ...] `one`|`other` [COUNT count]. Returns the position after the last key, where one of the
-# two words is; 0: the reply has the error.
+# Parses the arguments of LMPOP and ZMPOP: numkeys key [key ...] `one`|`other` [COUNT count]. Returns the position of `one` or
+# `other`, which follows the last key. After replying with an error, returns 0.
 cdef uint32_t take_multi_pop(Call* c, const char* one, const char* other, int64_t* count) noexcept nogil

@@ -45,7 +45,7 @@ cdef void remove_elements(Call* c, Type type) noexcept nogil:
     if refused or c.full:
         return
     for i in range(2, c.count):
-        if i > 2:               # it may have moved, or been deleted with its last element
+        if i > 2:               # the collection may have moved, or been deleted with its last element
             item = key_find(c.base, c.root, c.database, c.arguments[1])
         if field_to_write(c, item, c.arguments[i], &element):
             if not changed(c, drop_element(&c.store.head, c.database, c.arguments[1], c.arguments[i])):

@@ -1,6 +1,7 @@
 """A hash table that numbers the distinct members of a union, in the order in which they first occur.
 
-The hash function has random secrets, so no stored members make a union slow. No result depends on them.
+The hash function has random secrets, so a client cannot choose members that make a union slow. No result depends on the
+secrets.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -9,12 +10,13 @@ from tenure._core.vec cimport Vec
 from tenure._store.tree.node cimport Key
 
 cdef struct Distinct:
-    Vec[Key] members            # by number; they point to the caller's bytes
-    Vec[uint64_t] slots         # half of a member's hash above its number plus 1; 0: free. At most half are taken.
+    Vec[Key] members            # indexed by number; the keys point to the caller's bytes
+    # the hash in the upper 32 bits, the number plus 1 in the lower; 0: free. At most half are taken.
+    Vec[uint64_t] slots
     uint64_t seed
     uint64_t factor
 
 cdef void distinct_init(Distinct* d) noexcept nogil
-# The member's number. A new member is added, and gets the next one. -1 without memory.
+# Returns the member's number. A new member is added with the next number. Returns -1 without memory.
 cdef int64_t distinct_number(Distinct* d, Key member) noexcept nogil
 cdef void distinct_release(Distinct* d) noexcept nogil

@@ -20,7 +20,7 @@ cdef void distinct_init(Distinct* d) noexcept nogil:
 
 
 cdef inline uint32_t hash_of(const Distinct* d, Key member) noexcept nogil:
-    """Unlike the store's digest, this has no collisions that hold for every seed."""
+    """Hash a member. Unlike the store's digest, this function has no collisions that hold for every seed."""
     cdef uint64_t state = folded(d.seed ^ member.size, d.factor), word
     cdef size_t at = 0
     while at + 8 <= member.size:

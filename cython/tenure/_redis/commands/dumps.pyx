@@ -82,7 +82,11 @@ cdef int64_t first_live_expiry_ms(const Call* c, const LiveFields* live) noexcep
 
 
 cdef void write_live_fields(Writing* w, Call* c, const LiveFields* live, int64_t first_ms) noexcept nogil:
-    """With TTLs: the earliest date, and before each field how much later its own is, plus one; 0 without a TTL."""
+    """Write the unexpired fields of a hash.
+
+    If any has a TTL, the earliest expiry date comes first. Each field is then preceded by its expiry minus the earliest plus
+    one, or by 0 if it has no TTL.
+    """
     cdef int64_t date_ms = date_of_time(c, first_ms), end_ms
     cdef Vec[Element] fields = list_live_fields(c, live)
     cdef size_t i
@@ -140,11 +144,11 @@ cdef struct Restoring:
     Call* call
     Key key
     bint applies
-    uint64_t count              # elements
+    uint64_t count              # the number of elements read so far
 
 
 cdef bint put_one(Restoring* t, uint32_t type, Key one, Key value) noexcept nogil:
-    """False: there is no room."""
+    """Count an element, and store it in the second pass. Returns False if the store is full."""
     t.count += 1
     if not t.applies:
         return True
@@ -160,7 +164,7 @@ cdef bint put_score(Reading* r, Restoring* t, Key member, double score) noexcept
 
 
 cdef bint put_timed_field(Reading* r, Restoring* t, Key field, Key value, uint64_t date_ms) noexcept nogil:
-    """`date_ms` 0: it has no TTL. A field that has expired is left out."""
+    """Restore a hash field that expires at `date_ms` (0: no TTL). A field that has already expired is skipped."""
     cdef Call* c = t.call
     cdef int64_t end_ms = time_of_date(c, <int64_t>date_ms) if date_ms else NEVER
     r.bad = r.bad or date_ms > <uint64_t>latest_field_date()
@@ -172,7 +176,10 @@ cdef bint put_timed_field(Reading* r, Restoring* t, Key field, Key value, uint64
 
 
 cdef bint read_timed_hash(Reading* r, Restoring* t, Value kind) noexcept nogil:
-    """Redis has a field's date before it, as `write_timed_hash` has. Valkey has it after the value; -1 without a TTL."""
+    """Read a hash whose fields have TTLs.
+
+    Redis puts the expiry before the field, as `write_live_fields` does. Valkey puts it after the value, with -1 for no TTL.
+    """
     cdef uint64_t first_ms = read_little(r, 8) if kind == VALUE_TIMED_HASH else 0, count = read_length(r), date_ms = 0
     cdef bint fits = True
     cdef Key field, value
@@ -190,7 +197,7 @@ cdef bint read_timed_hash(Reading* r, Restoring* t, Value kind) noexcept nogil:
 
 
 cdef bint read_plain(Reading* r, Restoring* t, Value kind) noexcept nogil:
-    """Elements one after the other."""
+    """Read a collection that is encoded as a count followed by its elements."""
     cdef uint64_t count = read_length(r), bits
     cdef bint fits = True
     cdef double score
@@ -258,7 +265,7 @@ cdef bint read_list_nodes(Reading* r, Restoring* t) noexcept nogil:
     cdef bint fits = True
     while fits and count and not r.bad:
         form = read_length(r)
-        if form == 1:           # one long element
+        if form == 1:           # a plain node, which holds one large element
             fits = put_one(t, TYPE_LIST, read_string(r), NOTHING)
         elif form == 2:
             fits = read_listpack(r, t, VALUE_LIST_PACKED)
@@ -270,7 +277,7 @@ cdef bint read_list_nodes(Reading* r, Restoring* t) noexcept nogil:
 
 cdef bint read_value(Reading* r, Restoring* t) noexcept nogil:
     cdef uint64_t first_byte = read_little(r, 1)
-    if first_byte > VALUE_STREAM_5:     # a `Value` cannot hold every byte
+    if first_byte > VALUE_STREAM_5:     # a larger byte is outside the range of the enum `Value`
         r.bad = True
         return True
     cdef Value kind = <Value>first_byte
@@ -286,7 +293,7 @@ cdef bint read_value(Reading* r, Restoring* t) noexcept nogil:
     if kind == VALUE_TIMED_HASH or kind == VALUE_VALKEY_TIMED_HASH:
         return read_timed_hash(r, t, kind)
     if kind == VALUE_TIMED_HASH_PACKED:
-        read_little(r, 8)       # the earliest date
+        read_little(r, 8)       # the earliest expiry date, which is not needed
         return read_listpack(r, t, kind)
     if kind == VALUE_INTEGERS:
         return read_integers(r, t)
@@ -305,7 +312,7 @@ cdef bint read_value(Reading* r, Restoring* t) noexcept nogil:
 
 
 cdef bint read_all(Call* c, Key value, bint applies) noexcept nogil:
-    """False: it is damaged, or there is no room."""
+    """Validate the value, and with `applies` store it. Returns False if the value is damaged or the store is full."""
     cdef Restoring t
     cdef Reading r
     cdef bint done
@@ -325,8 +332,8 @@ cdef struct Options:
     bint replaces
     bint absolute               # ABSTTL
     int64_t ttl_ms
-    int64_t idle_s              # -1: not given
-    int64_t frequency           # the same
+    int64_t idle_s              # IDLETIME; -1: not given
+    int64_t frequency           # FREQ; -1: not given
 
 
 cdef bint take_use(Call* c, Key argument, int64_t most, const char* invalid, int64_t* value) noexcept nogil:
@@ -339,7 +346,7 @@ cdef bint take_use(Call* c, Key argument, int64_t most, const char* invalid, int
 
 
 cdef void restore_use(Call* c, const Options* o) noexcept nogil:
-    """Only this leader learns of it."""
+    """Apply IDLETIME or FREQ to the key. Access statistics are not replicated, so only this leader has the new value."""
     if c.store.uses.databases >> c.database & 1 and (o.frequency if c.store.uses.by_frequency else o.idle_s) >= 0:
         take_reads(c.store, c.now_ms)
         uses_set(
@@ -375,7 +382,7 @@ cdef inline bint is_timed_hash(Value kind) noexcept nogil:
 
 
 cdef bint is_readable(Key payload) noexcept nogil:
-    """Whether the checksum is right, and the payload's type means here what it meant to its writer."""
+    """Whether the checksum is right and the type byte is understood. Redis and Valkey number their newer types differently."""
     cdef int version = payload_version(payload)
     if version < 0 or payload.size == FOOT_BYTES:
         return False

@@ -1,4 +1,4 @@
-"""Every family of commands: importing this module fills the table."""
+"""Imports every family of commands, which fills the command table."""
 
 import tenure._redis.commands.bitfields
 import tenure._redis.commands.bits

@@ -5,15 +5,16 @@ from libc.stdint cimport int64_t
 from tenure._redis.call cimport Call, Key
 
 cdef enum ExpiryWord:
-    EXPIRY_NONE = 0             # the word is none of these
+    EXPIRY_NONE = 0             # the argument is not an expiry option
     EXPIRY_EX = 1
     EXPIRY_PX = 2
     EXPIRY_EXAT = 3
     EXPIRY_PXAT = 4
 
 cdef ExpiryWord expiry_word(Key word) noexcept nogil
-# Converts the argument of an expiry option to the group's time. False: the reply has the error. It must be above 0.
+# Converts the argument of an expiry option, which must be positive, to an expiry in the group's time. If the argument is
+# invalid, replies with an error and returns False.
 cdef bint take_end(Call* c, ExpiryWord word, Key argument, int64_t* end_ms) noexcept nogil
 cdef void reply_invalid_expire(Call* c) noexcept nogil
-# Sets when an existing key expires, or deletes it if that instant has passed. False: there is no room.
+# Sets the expiry of an existing key, or deletes the key if `end_ms` has passed. Returns False if the store is full.
 cdef bint expire_at(Call* c, Key key, int64_t end_ms) noexcept nogil

@@ -1,4 +1,4 @@
-"""What other commands need of the TTLs of hash fields."""
+"""The limits on the TTLs of hash fields, for use by other command modules."""
 
 from libc.stdint cimport int64_t
 
@@ -8,5 +8,5 @@ cdef inline int64_t latest_field_date() noexcept nogil:
     """Redis keeps a field's expiry in 46 bits of milliseconds, and refuses later ones."""
     return (<int64_t>1 << 46) - 1
 
-# Whether the group's level allows giving a field a TTL. False: the reply says why not.
+# Whether the group's level allows TTLs on hash fields. If not, replies with an error.
 cdef bint may_expire_fields(Call* c) noexcept nogil

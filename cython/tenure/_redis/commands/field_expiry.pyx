@@ -22,7 +22,7 @@ from tenure._store.state.keyspace_events cimport NOTIFY_HASH
 from tenure._store.tree.node cimport Item, Key
 
 cdef enum:
-    # The answers for one field.
+    # The reply codes for one field.
     NO_FIELD = -2
     NO_TTL = -1
     NOT_MET = 0
@@ -38,14 +38,14 @@ cdef enum Condition:
     IF_OLD_FIELDS = 32
 
 cdef struct Request:
-    uint32_t first              # the position of the first field; 0: FIELDS has not come yet
+    uint32_t first              # the position of the first field; 0: FIELDS has not been parsed yet
     uint32_t count
     uint32_t conditions
     bint has_ttl_option
     bint keeps                  # KEEPTTL
     bint persists
     bint expires
-    int64_t end_ms              # if it `expires`; it may have passed
+    int64_t end_ms              # the expiry, if `expires` is set; it may be in the past
 
 
 # ---------------------------------------------------------------------------------------------------------- arguments
@@ -83,7 +83,7 @@ cdef bint take_field_end(Call* c, ExpiryWord word, Key argument, Request* r) noe
 
 
 cdef bint take_fields(Call* c, uint32_t* at, uint32_t width, const char* invalid, Request* r) noexcept nogil:
-    """FIELDS at `at`, their number, and `width` arguments for each. Leaves `at` on the last of them."""
+    """Parse `FIELDS numfields` at `at`, followed by `width` arguments for each field. Leaves `at` on the last argument."""
     cdef int64_t count
     if r.first:
         return refuse(c, b"ERR FIELDS keyword specified multiple times")
@@ -100,7 +100,7 @@ cdef bint take_fields(Call* c, uint32_t* at, uint32_t width, const char* invalid
 
 
 cdef bint take_only_fields(Call* c, Request* r) noexcept nogil:
-    """Of the commands without options."""
+    """Parse the arguments of a command that has only FIELDS and no options."""
     cdef int64_t count
     if not is_word(c.arguments[2], b"fields"):
         return refuse(c, b"ERR Mandatory argument FIELDS is missing or not at the right position")
@@ -157,7 +157,7 @@ cdef bint take_ttl_option(Call* c, uint32_t* at, bint sets, Request* r) noexcept
 
 
 cdef bint take_ex_request(Call* c, bint sets, Request* r) noexcept nogil:
-    """Of HSETEX and HGETEX."""
+    """Parse the arguments of HSETEX (with `sets`) or HGETEX."""
     cdef uint32_t i = 2
     cdef bint taken = True
     cdef Key word
@@ -184,14 +184,14 @@ cdef inline bint is_allowed(Call* c, const Request* r) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- fields
 
 cdef inline bint names_hash(Call* c) noexcept nogil:
-    """Or nothing. False: the reply has the error."""
+    """Whether the key is a hash or does not exist. False means WRONGTYPE was replied, or the call is `full`."""
     cdef bint refused
     find_typed(c, c.arguments[1], TYPE_HASH, &refused)
     return not refused and not c.full
 
 
 cdef bint find_field(Call* c, Key field, Element* element) noexcept nogil:
-    """The hash is found anew, since each change may move it."""
+    """Find a live field. The hash is looked up again, because each change may move it."""
     return field_to_write(c, key_find(c.base, c.root, c.database, c.arguments[1]), field, element)
 
 
@@ -200,7 +200,7 @@ cdef inline int64_t end_of_field(Call* c, Key field) noexcept nogil:
 
 
 cdef bint end_field(Call* c, Key field, int64_t end_ms) noexcept nogil:
-    """Gives a field its expiry, or deletes it if that has passed. False: there is no room."""
+    """Set a field's expiry, or delete the field if `end_ms` has passed. Returns False if the store is full."""
     if end_ms <= c.now_ms:
         return changed(c, drop_element(&c.store.head, c.database, c.arguments[1], field))
     return changed(c, set_field_end(&c.store.head, c.database, c.arguments[1], field, end_ms))
@@ -214,7 +214,7 @@ cdef void announce_ends(Call* c, int64_t end_ms) noexcept nogil:
     if end_ms <= c.now_ms:
         announce_changes(c, b"hdel")
     else:
-        announce(c, NOTIFY_HASH, b"hexpire", c.database, c.arguments[1])     # also if the instant is the same as before
+        announce(c, NOTIFY_HASH, b"hexpire", c.database, c.arguments[1])     # also if the expiry is unchanged
 
 
 cdef inline bint is_met(const Request* r, int64_t old_ms) noexcept nogil:
@@ -320,14 +320,14 @@ cdef void hpersist(Call* c) noexcept nogil:
 
 
 cdef inline bint reads_hash(Call* c) noexcept nogil:
-    """As `names_hash`, for a command that writes and counts as a read."""
+    """Like `names_hash`, but counts a keyspace hit or miss although the command writes."""
     cdef bint refused
     read_typed(c, c.arguments[1], TYPE_HASH, &refused)
     return not refused and not c.full
 
 
 cdef bint reply_field(Call* c, Key field) noexcept nogil:
-    """Whether there is one."""
+    """Reply with the field's value, or nil. Returns whether the field exists."""
     cdef Element element
     if not find_field(c, field, &element):
         reply_nil(c)
@@ -368,7 +368,10 @@ cdef void hgetex(Call* c) noexcept nogil:
 
 
 cdef bint fields_are_as_asked(Call* c, const Request* r) noexcept nogil:
-    """It looks for the fields also without a condition, since that removes expired ones with their TTLs."""
+    """Whether the fields meet HSETEX's condition FNX or FXX.
+
+    The fields are looked up even without a condition, because the lookup removes expired fields and their TTLs.
+    """
     cdef Element element
     cdef uint32_t i
     for i in range(r.count):

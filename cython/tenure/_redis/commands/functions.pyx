@@ -1,9 +1,9 @@
-"""FUNCTION and FCALL. Libraries are a part of the group's state, in a database of its own.
+"""FUNCTION and FCALL. Libraries are part of the group's state, in two hashes of an internal database.
 
     libraries   by name: the SHA1 of the text, and the text
     functions   by name in lower case: the library, the name, a description, flags, the SHA1 of the library's text
 
-An interpreter loads a library when one of its functions is called there for the first time, and keeps it by that SHA1.
+An interpreter loads a library at its first call of one of the library's functions, and caches the library by its SHA1.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
@@ -116,7 +116,7 @@ cdef Function function_of(const Element* element) noexcept nogil:
 
 
 cdef Key lower(Key name, char* into) noexcept nogil:
-    """Convert to lower case, truncated to the longest name."""
+    """Copy `name` to `into` in lower case, truncated to MAX_NAME bytes."""
     cdef uint32_t i, size = min(name.size, <uint32_t>MAX_NAME)
     for i in range(size):
         into[i] = name.bytes[i] + 32 if c"A" <= name.bytes[i] <= c"Z" else name.bytes[i]
@@ -154,7 +154,7 @@ cdef Key without_quotes(Key word) noexcept nogil:
 
 
 cdef bint take_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept nogil:
-    """`#!lua name=...`; False: the reply says what is wrong."""
+    """Parse a library's first line, `#!lua name=...`. If it is invalid, reply with an error and return False."""
     cdef const char* end
     cdef const char* at
     cdef Key word, engine
@@ -194,7 +194,7 @@ cdef bint take_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept no
 
 
 cdef bint register(Call* c, Interpreter* i, Key library, Key sha, Vec[char]* registered) noexcept nogil:
-    """Store a library's functions in the state. No other library may have their names."""
+    """Store a library's functions in the state. Fails if another library has a function with one of their names."""
     cdef Vec[char] value
     cdef char text[MAX_NAME]
     cdef Element there
@@ -239,7 +239,7 @@ cdef bint put_library(Call* c, Key name, Key sha, Key code) noexcept nogil:
 
 
 cdef int compile_library(Call* c, Interpreter* i, Key sha, Key code, uint32_t body) noexcept nogil:
-    """Returns its slot in the interpreter; -1: the reply has the error."""
+    """Compile a library and return its slot in the interpreter. On failure, reply with an error and return -1."""
     cdef int script = add_script(i, sha, code, body, 0, True)
     if script < 0 and i.text.size:
         c.lost = c.lost or not emit_error(c.reply, i.text.data, i.text.size)
@@ -250,7 +250,7 @@ cdef int compile_library(Call* c, Interpreter* i, Key sha, Key code, uint32_t bo
 
 cdef bint load_library(
         Call* c, Interpreter* i, Key code, bint replace, const char* there_already, Key* name) noexcept nogil:
-    """False: the reply says why not, and if something was changed it is undone."""
+    """Compile and store a library. On failure, return False; the call then replies with an error and is undone."""
     cdef Vec[char] registered
     cdef char sha[SHA_BYTES]
     cdef Element old
@@ -316,7 +316,7 @@ cdef void flush(Call* c) noexcept nogil:
         reply_ok(c)
 
 
-# ------------------------------------------------------------------------------------------------------------- telling
+# ------------------------------------------------------------------------------------------------ LIST, STATS and KILL
 
 cdef void reply_function(Call* c, const Function* f) noexcept nogil:
     cdef uint32_t i, count = 0
@@ -415,7 +415,7 @@ cdef void reply_running(Call* c) noexcept nogil:
 
 
 cdef void stats(Call* c) noexcept nogil:
-    """Only the leader can answer this."""
+    """FUNCTION STATS. Only the leader can answer it."""
     reply_map(c, 2)
     reply_text(c, b"running_script")
     reply_running(c)
@@ -440,7 +440,7 @@ cdef void help_(Call* c) noexcept nogil:
 # --------------------------------------------------------------------------------------------------------------- dumps
 
 cdef void dump(Call* c) noexcept nogil:
-    """In Redis's format: a marker and the text of each library, then a version and a checksum."""
+    """FUNCTION DUMP, in Redis's format: a marker and the text of each library, then a version and a checksum."""
     cdef Element element
     cdef Writing w
     cdef Walk walk
@@ -515,7 +515,7 @@ cdef void restore(Call* c) noexcept nogil:
 # --------------------------------------------------------------------------------------------------------------- FCALL
 
 cdef int library_of(Call* c, Interpreter* i, const Function* f) noexcept nogil:
-    """The library's slot in the interpreter, which loads it if necessary."""
+    """The slot of the function's library in the interpreter, or -1 after an error. Loads the library if necessary."""
     cdef int script = find_script(i, f.sha, True)
     cdef Element library
     cdef Key code

@@ -200,7 +200,7 @@ cdef struct Search:
     Order order
     bint any                    # ANY: stop at the first matches
     int64_t limit               # 0: none
-    Key target                  # null bytes: reply instead of storing
+    Key target                  # the destination key; null bytes: reply instead of storing
     bint stores_distances
 
 
@@ -251,7 +251,7 @@ cdef bint take_member(Call* c, Key member, Search* s) noexcept nogil:
 
 
 cdef uint32_t take_plain_option(Call* c, uint32_t i, Search* s) noexcept nogil:
-    """Parse an option without arguments. Returns its number of words; 0 if it is none of these."""
+    """Parse an option that has no arguments. Returns 1, or 0 if the argument at `i` is not such an option."""
     cdef Key word = c.arguments[i]
     if is_word(word, b"withdist"):
         s.distances = True

@@ -1,4 +1,7 @@
-"""The commands that change the settings which a group stores. `connections/config_commands.pyx` sends the first of them."""
+"""The commands that change a group's replicated settings.
+
+`connections/local/config_commands.pyx` sends TENURE.CONFIG for CONFIG SET.
+"""
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
@@ -41,7 +44,7 @@ cdef Key take_digits(Key* text) noexcept nogil:
 
 
 cdef bint parse_limit(Key text, uint64_t* bytes) noexcept nogil:
-    """A number and a unit, such as 100mb. 0 means no limit."""
+    """Parse a memory limit such as 100mb. 0 means no limit, and becomes UINT64_MAX."""
     cdef int i
     if parse_unsigned(take_digits(&text), bytes):
         for i in range(UNITS):
@@ -59,7 +62,7 @@ cdef bint parse_policy(Key text, uint64_t* policy) noexcept nogil:
 
 
 cdef bint parse_databases(Key text, uint64_t* databases) noexcept nogil:
-    """Numbers with commas or spaces between them."""
+    """Parse database numbers, separated by commas or spaces, into a bit mask."""
     cdef uint64_t number
     databases[0] = 0
     while text.size:
@@ -82,7 +85,7 @@ cdef bint refuse(Call* c, Key name, const char* why) noexcept nogil:
 
 
 cdef bint take_setting(Call* c, Key name, Key text, Setting* setting) noexcept nogil:
-    """False: the reply has the error."""
+    """Parse one setting's name and value. If either is invalid, reply with an error and return False."""
     cdef uint32_t event_flags
     memset(setting, 0, sizeof(Setting))
     if is_word(name, b"maxmemory"):
@@ -109,7 +112,7 @@ cdef bint store_setting(Call* c, const Setting* setting, Key text) noexcept nogi
 
 
 cdef void configure(Call* c) noexcept nogil:
-    """TENURE.CONFIG name value [name value ...]: all of them, or none."""
+    """TENURE.CONFIG name value [name value ...]. Changes all the settings, or none of them."""
     cdef Setting setting
     cdef uint32_t i
     if c.count % 2 == 0:

@@ -1,4 +1,4 @@
-"""Hashes: an element is a field, its value the field's."""
+"""The hash commands. A hash is a collection whose elements have a field as key and the field's value as value."""
 
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t
 
@@ -23,7 +23,7 @@ cdef inline Item* hash_of(Call* c, bint* refused) noexcept nogil:
 
 
 cdef inline bint put_field(Call* c, Key field, Key value) noexcept nogil:
-    """A call that is `full` may have left an expired field, whose TTL the new value would inherit."""
+    """Set a field, unless the call is `full`: an expired field may then remain, and the new value would inherit its TTL."""
     return not c.full and changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_HASH, field, value))
 
 
@@ -55,7 +55,10 @@ cdef void hmget(Call* c) noexcept nogil:
 
 
 cdef bint put_fields(Call* c, int64_t* added) noexcept nogil:
-    """Fields and values from the third argument on; they lose their TTLs. False: the reply says why, or there is no room."""
+    """Store the field-value pairs of HSET or HMSET, and remove the TTLs of those fields.
+
+    Returns False after replying with an error, or if the store is full.
+    """
     cdef bint refused
     cdef Element element
     cdef Item* item
@@ -74,7 +77,7 @@ cdef bint put_fields(Call* c, int64_t* added) noexcept nogil:
             return False
         if has_ttls and not changed(c, set_field_end(&c.store.head, c.database, c.arguments[1], c.arguments[i], NEVER)):
             return False
-        item = hash_of(c, &refused)     # it may have moved
+        item = hash_of(c, &refused)     # the hash may have moved
     return True
 
 

@@ -18,11 +18,11 @@ from tenure._store.state.elements cimport TYPE_STRING
 from tenure._store.tree.node cimport Item, Key
 
 cdef enum:
-    FEW = 16                    # registers
+    FEW = 16                    # PFADD updates a dense string in place if at most this many registers change
 
 
 cdef bint merge_key(Call* c, Key key, bint is_source, uint8_t* registers, Item** item) noexcept nogil:
-    """False: the reply says what is wrong with it."""
+    """Merge the HyperLogLog at `key` into `registers`. If the value is invalid, reply with an error and return False."""
     cdef bint refused
     item[0] = read_typed(c, key, TYPE_STRING, &refused) if is_source else find_typed(c, key, TYPE_STRING, &refused)
     if refused:

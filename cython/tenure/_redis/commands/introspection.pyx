@@ -1,6 +1,6 @@
-"""OBJECT, MEMORY USAGE and TIME: questions about the store itself.
+"""OBJECT, MEMORY USAGE and TIME: commands that inspect the store itself.
 
-OBJECT ENCODING names the encoding that Redis would choose with its defaults, since programs know only those.
+OBJECT ENCODING names the encoding that Redis would choose with its defaults, since programs know only Redis's encodings.
 """
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
@@ -96,7 +96,7 @@ cdef void refcount(Call* c) noexcept nogil:
 
 
 cdef void reply_use(Call* c, bint of_frequency) noexcept nogil:
-    """Only the thread that changes the store may look at its uses, so the leader answers."""
+    """OBJECT FREQ and OBJECT IDLETIME. Only the evaluating thread may read the access statistics, so the leader answers."""
     cdef uint32_t frequency
     cdef int64_t idle_ms
     if peek_key(c, c.arguments[2]) == NULL:
@@ -141,7 +141,7 @@ declare(b"object|refcount", refcount, 3, FLAG_READ, 2, 2, 1, GROUP_GENERIC, b"2.
 
 
 cdef enum:
-    TREE_ENTRY_BYTES = 8        # of an entry in a tree
+    TREE_ENTRY_BYTES = 8        # the overhead of one entry in a tree
     USUAL_SAMPLES = 5
 
 
@@ -160,7 +160,7 @@ cdef void time(Call* c) noexcept nogil:
 
 
 cdef uint64_t bytes_of_elements(Call* c, const Item* item, int64_t samples) noexcept nogil:
-    """Estimate from the first `samples` elements; 0: measure all."""
+    """Estimate the memory of a collection's elements from the first `samples` of them. 0 measures all elements."""
     cdef uint64_t count = elements_count(c.base, item), seen = 0, bytes = 0
     cdef uint64_t most = <uint64_t>(samples if samples else INT64_MAX)
     cdef Element element

@@ -49,7 +49,7 @@ cdef void dbsize(Call* c) noexcept nogil:
     reply_integer(c, <int64_t>live_between(c.base, c.root, c.database, Key(b"", 0), NULL))
 
 
-# --------------------------------------------------------------------------------------------------------------- ends
+# ------------------------------------------------------------------------------------------------------------- expiry
 
 cdef bint take_conditions(Call* c, bint* nx, bint* xx, bint* gt, bint* lt) noexcept nogil:
     cdef uint32_t i
@@ -186,7 +186,7 @@ cdef inline bint same_key(Key a, Key b) noexcept nogil:
 
 
 cdef bint relocate(Call* c, uint32_t database, Key target, const char* left, const char* arrived) noexcept nogil:
-    """Moves the command's first key to `target`, with these two events. False: there is no room."""
+    """Move the command's first key to `target`, and emit the events `left` and `arrived`. False if the store is full."""
     if changed(c, move_key(&c.store.head, c.database, c.arguments[1], database, target)):
         announce(c, NOTIFY_NEW, b"new", database, target)
         announce(c, NOTIFY_GENERIC, left, c.database, c.arguments[1])
@@ -195,7 +195,7 @@ cdef bint relocate(Call* c, uint32_t database, Key target, const char* left, con
 
 
 cdef bint rename_to(Call* c, bint only_new, bint* there) noexcept nogil:
-    """False: the reply is an error, or there is no room."""
+    """Rename the key, and set `there` if the new name existed. Returns False after an error, or if the store is full."""
     there[0] = False
     if find_key(c, c.arguments[1]) == NULL:
         reply_error(c, b"ERR no such key")
@@ -233,7 +233,7 @@ cdef bint take_database(Call* c, Key argument, uint32_t* database) noexcept nogi
 
 
 cdef bint is_there(Call* c, uint32_t database, Key key) noexcept nogil:
-    """A live key of another database."""
+    """Whether `key` exists in `database` and has not expired."""
     cdef uint32_t mine = c.database
     cdef Item* item
     c.database = database

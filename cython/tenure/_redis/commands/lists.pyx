@@ -1,6 +1,6 @@
-"""Lists: an element's key is its position (`positions.pxd`), its value what the list holds there."""
+"""The list commands. A list is a collection whose elements have a position (`positions.pxd`) as their key."""
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp, memcpy, memset
 
@@ -25,7 +25,7 @@ from tenure._store.state.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_LIST
 from tenure._store.tree.node cimport Item, Key
 
 cdef enum:
-    RENUMBERED_BYTES = 224      # of a window's first position. The later ones are at most 16 bytes longer.
+    RENUMBERED_BYTES = 224      # the size limit of a window's first position; the later ones are at most 16 bytes longer
     SHORTER_PER_DOUBLING = 6    # after 32 doublings the window is the whole list, whose first position has at most 9 bytes
 
 
@@ -98,11 +98,12 @@ cdef void rpushx(Call* c) noexcept nogil:
 
 
 cdef bint copy_values(Call* c, Vec[Key]* values, Vec[char]* copies) noexcept nogil:
-    """As `copy_keys`, unless they are too large to be logged."""
+    """Like `copy_keys`, but fails if the values are too large to be logged."""
     cdef uint64_t bytes = 0, i
     for i in range(values.size):
         bytes += values.data[i].size
-    if bytes > 2 * (c.store.head.max_value_size + MAX_BESIDES):    # before they are copied: one large value may be repeated
+    # checked before copying, because one large value may be repeated many times
+    if bytes > 2 * (c.store.head.max_value_size + MAX_BESIDES):
         c.store.head.too_large = WHOLE_WRITE
         return False
     return copy_keys(values, copies)
@@ -121,7 +122,7 @@ cdef void store_list(Call* c, Key key, Vec[Key]* values) noexcept nogil:
 
 
 cdef bint pop_one(Call* c, Key key, const Item* item, bint left) noexcept nogil:
-    """Replies with the element at that end and takes it out."""
+    """Reply with the element at the left or right end, and remove it."""
     cdef Element element
     element_at_end(c, item, left, &element)
     reply_bulk(c, element.value)
@@ -197,14 +198,14 @@ cdef void move_one(Call* c, Key source, Key target, bint left, bint to_left) noe
         return
     element_at_end(c, item, left, &element)
     value = element.value
-    if value.size > sizeof(copy):       # it points into the list that it is removed from
+    if value.size > sizeof(copy):       # the value needs a copy, because it points into a list that changes
         bytes = <char*>malloc(value.size)
         if bytes == NULL:
             c.full = True
             return
     memcpy(bytes, value.bytes, value.size)
     value.bytes = bytes
-    if push_one(c, target, to_left, value):     # first, so that a list that is rotated is never empty and keeps its TTL
+    if push_one(c, target, to_left, value):     # push before popping, so a rotated list is never empty and keeps its TTL
         announce_changes(c, b"lpush" if to_left else b"rpush")
         pop_one(c, source, list_at(c, source, &refused), left)
         announce_changes(c, b"lpop" if left else b"rpop")
@@ -286,7 +287,7 @@ cdef void lindex(Call* c) noexcept nogil:
 
 
 cdef bint take_range(Call* c, const Item* item, int64_t begin, int64_t end, int64_t* first, int64_t* count) noexcept nogil:
-    """Convert two indexes to a range of a list of this length. False if it is empty."""
+    """Convert inclusive start and stop indexes to `first` and `count`. Returns False if the range is empty."""
     cdef int64_t length = <int64_t>length_of(c, item)
     begin = max(begin + length if begin < 0 else begin, <int64_t>0)
     end = min(end + length if end < 0 else end, length - 1)
@@ -375,7 +376,7 @@ cdef struct Window:
 
 
 cdef void position_at(Call* c, const Item* item, int64_t index, Position* into) noexcept nogil:
-    """The index may be one beyond either end of the list."""
+    """The position of the element at `index`. For an index one beyond either end, a new position beyond that end."""
     cdef int64_t nearest = min(max(index, <int64_t>0), <int64_t>length_of(c, item) - 1)
     cdef Element element
     select_element(c, item, nearest, &element)
@@ -386,7 +387,10 @@ cdef void position_at(Call* c, const Item* item, int64_t index, Position* into) 
 
 
 cdef void find_window(Call* c, const Item* item, int64_t index, Window* window) noexcept nogil:
-    """A window of twice the size must have shorter positions. So the more elements move, the later they move again."""
+    """Find the neighbours of `index` to renumber, by doubling a window until its new positions are short enough.
+
+    Each doubling lowers the size limit. So the more elements are renumbered, the longer it takes until they are again.
+    """
     cdef int64_t radius = 1, max_size = RENUMBERED_BYTES
     cdef Position first
     while True:
@@ -413,7 +417,7 @@ cdef bint refill_window(Call* c, Window* window, const Vec[Key]* values) noexcep
 
 
 cdef bint insert_and_renumber(Call* c, const Item* item, uint64_t index, Key value) noexcept nogil:
-    """Insert where no position is left, by giving the neighbours new ones."""
+    """Insert a value where no position is free, by giving the neighbours new positions."""
     cdef int64_t expiry_ms = end_of(item), i
     cdef bint done = True
     cdef Vec[Key] values
@@ -428,7 +432,7 @@ cdef bint insert_and_renumber(Call* c, const Item* item, uint64_t index, Key val
     done = (
         done and values.insert(index - <uint64_t>window.first, value) and copy_values(c, &values, &copies)
         and refill_window(c, &window, &values)
-        and set_end(&c.store.head, c.database, c.arguments[1], expiry_ms))      # the list may have been empty meanwhile
+        and set_end(&c.store.head, c.database, c.arguments[1], expiry_ms))      # emptying the list would have dropped its TTL
     values.release()
     copies.release()
     return changed(c, done)
@@ -469,6 +473,11 @@ cdef void linsert(Call* c) noexcept nogil:
         reply_integer(c, <int64_t>length_of(c, list_at(c, c.arguments[1], &refused)))
 
 
+cdef inline int64_t magnitude(int64_t number) noexcept nogil:
+    """The absolute value. That of INT64_MIN does not fit, and no list is long enough to show the difference."""
+    return number if number >= 0 else -max(number, -INT64_MAX)
+
+
 cdef void lrem(Call* c) noexcept nogil:
     cdef bint refused, backwards
     cdef int64_t wanted, gone = 0
@@ -482,7 +491,7 @@ cdef void lrem(Call* c) noexcept nogil:
     if refused:
         return
     backwards = wanted < 0
-    wanted = -wanted if backwards else wanted
+    wanted = magnitude(wanted)
     left = length_of(c, item)
     rank = left - 1 if backwards else 0
     while left and (wanted == 0 or gone < wanted):
@@ -542,7 +551,7 @@ cdef void lpos(Call* c) noexcept nogil:
         return
     length = <int64_t>length_of(c, item)
     backwards = rank < 0
-    rank = -rank if backwards else rank
+    rank = magnitude(rank)
     if several:
         count_matches(c, item, backwards, rank, count, most, &matches)
         reply_array(c, <uint64_t>matches)

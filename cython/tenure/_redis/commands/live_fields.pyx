@@ -16,7 +16,7 @@ cdef extern from "<algorithm>" namespace "std" nogil:
     void sort(Element* first, Element* last, bint (*is_before)(Element a, Element b) noexcept nogil) noexcept
 
 cdef enum:
-    VISITS_PER_SEARCH = 32      # a walk passes about this many fields while one is found by its number
+    VISITS_PER_SEARCH = 32      # one lookup by index costs about as much as walking over this many fields
 
 
 # ------------------------------------------------------------------------------------------------------------ by name
@@ -70,7 +70,7 @@ cdef inline Key name_in(Element member) noexcept nogil:
 
 
 cdef uint64_t ttls_before(const char* base, const Item* ends, Key field) noexcept nogil:
-    """How many fields with a TTL have a lower name."""
+    """The number of fields that have a TTL and sort before `field`."""
     cdef uint32_t tree = elements_tree(ends)
     cdef uint64_t count = 0
     cdef Element member
@@ -85,7 +85,10 @@ cdef uint64_t ttls_before(const char* base, const Item* ends, Key field) noexcep
 
 
 cdef Element lasting_field_at(const char* base, const LiveFields* live, uint64_t number) noexcept nogil:
-    """No tree lists the fields without a TTL. This one is the last field that has `number` of them before it."""
+    """The field at index `number` among the fields without a TTL.
+
+    No tree lists those fields. So a binary search finds the last field that has `number` of them before it.
+    """
     cdef uint64_t low = number, high = number + elements_count(base, live.ends), middle
     while low < high:
         middle = (low + high + 1) // 2

@@ -1,7 +1,7 @@
-"""Unions and differences of many sets, at a cost that follows the sum of their sizes.
+"""Unions and differences of many sets, at a cost that grows with the sum of their sizes.
 
-A few sets are combined by looking each member up in each set. With many, that costs members times sets, so their members
-are gathered and sorted instead. A set may be a sorted set, and null is an empty one.
+A few sets are combined by looking each member up in each set. With many sets, that would cost members times sets, so the
+members are gathered and sorted instead. Any set may be a sorted set, and null stands for an empty set.
 """
 
 from tenure._core.vec cimport Vec
@@ -12,15 +12,16 @@ cdef enum:
     FEW_SETS = 8
 
 cdef struct Subtracted:
-    # The sets after the first of a difference.
-    Vec[Item*] sets             # are searched one by one
-    Vec[Key] members            # of all the others, in order
+    # The sets that a difference subtracts from its first set.
+    Vec[Item*] sets             # the sets that are searched one by one
+    Vec[Key] members            # the sorted members of all the other sets
 
-# Keeps one of each set, in any order. A few sets are left as they are.
+# Removes duplicates from `sets`, which may reorder them. Does nothing for up to FEW_SETS sets.
 cdef void drop_repeated_sets(Vec[Item*]* sets) noexcept nogil
-# Fills `members` with the union, in order. They point into the sets. False without memory.
+# Fills `members` with the sorted union. The members point into the sets. Returns False without memory.
 cdef bint gather_members(Call* c, Vec[Item*]* sets, Vec[Key]* members) noexcept nogil
-# `sets` are all those of a difference. False without memory; otherwise the caller releases `s`.
+# Fills `s` from all operands of a difference, including the first. Returns False without memory; otherwise the caller
+# releases `s`.
 cdef bint prepare_subtracted(Call* c, Subtracted* s, Item** sets, size_t count) noexcept nogil
 cdef bint is_subtracted(Call* c, const Subtracted* s, Key member) noexcept nogil
 cdef void release_subtracted(Subtracted* s) noexcept nogil

@@ -57,7 +57,7 @@ cdef bint gather_members(Call* c, Vec[Item*]* sets, Vec[Key]* members) noexcept 
 
 
 cdef bint prepare_subtracted(Call* c, Subtracted* s, Item** sets, size_t count) noexcept nogil:
-    """A set that is smaller than the first is gathered. A larger one costs less to search than to gather."""
+    """With many sets, gather those that are smaller than the first. A larger set costs less to search than to gather."""
     cdef uint64_t gathered_below = size_of(c, sets[0]) if count > FEW_SETS else 0
     cdef Vec[Item*] small
     cdef bint enough = True

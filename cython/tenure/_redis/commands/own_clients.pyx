@@ -1,20 +1,21 @@
 """The TENURE.* commands, which `tenure.connect` uses in addition to Redis's.
 
-TENURE.READ shows keys in order, at one instant, if what its caller has read before is unchanged at that instant: so many
-calls read one state, though no member keeps it for them, and the next call may go to another member. TENURE.CALL has the leader
-evaluate a request in another language: a transaction, the use of a lock, a deduplicated command. TENURE.TAKE waits for
-a lock. If the client is gone when the lock is granted, its member releases it.
+TENURE.READ returns a page of keys in order from one state, provided that the client's earlier reads (its *footprint*) are
+unchanged in that state. So a series of calls sees one consistent state, although no member pins it, and each call may go to
+another member. TENURE.CALL has the leader evaluate a request in another language: a transaction, a lock operation or a
+deduplicated command. TENURE.TAKE waits for a lock. If the client has disconnected when the lock is granted, the client's
+member releases the lock.
 
     TENURE.READ footprint first end order most
-        footprint: as a transaction's request without its writes (_store/transaction.pxd); end "": there is none; order: + or -
-        -> keys and values, that of a collection nil; then the version of the state, how many live keys this part of it has,
-           and the next key or nil. `most` 0: the version, and how many there are in all
+        footprint: a transaction's request without its writes (_store/transaction.pxd); end "": no limit; order: + or -
+        -> keys and values (nil for a collection); then the state's version, the number of keys in this page,
+           and the next key or nil. If `most` is 0: only the version and the number of live keys in the range
     TENURE.CHANGES version number first end
         -> version, number, key and value (nil: deleted) of the next committed changes after this cursor; then the cursor from
            which to continue, and whether there may be more already. The leader answers from its journal, without waiting
     TENURE.CALL request, TENURE.TAKE request -> the answer
     TENURE.LOCKS -> for each lock that is held: its name, its token, and the milliseconds until it expires
-    TENURE.HOLDERS first end -> the same for a range of names, each also with the milliseconds since its grant and its note
+    TENURE.HOLDERS first end -> the same for a range of names, plus each lock's milliseconds since the grant, and its note
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -24,9 +25,9 @@ from libcpp.atomic cimport memory_order_relaxed
 from tenure._core.blob cimport blob_begin, blob_finish, blob_new, blob_retain
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE, EVALUATION_BLOCKED
 from tenure._core.vec cimport Vec
-from tenure._host.forwarder cimport forwarder_submit
-from tenure._host.repetition cimport REPEATABLE
-from tenure._host.waiter cimport Caller
+from tenure._host.requests.forwarder cimport forwarder_submit
+from tenure._host.requests.repetition cimport REPEATABLE
+from tenure._host.state.waiter cimport Caller
 from tenure._redis.call cimport (
     FLAG_BLOCKING, FLAG_DEDUPLICATED, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER,
     GROUP_STRING, Call, Command, has_expired, is_word, reply_array, reply_array_around, reply_bulk, reply_error, reply_integer,
@@ -53,18 +54,19 @@ from tenure._store.views.journal cimport JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNA
 from tenure._store.views.watching cimport KeyChange, Watch, watch_next, watch_release
 
 import tenure._store.locks
-import tenure._store.deduplication  # a leader understands every request of these modules
+import tenure._store.deduplication  # imported so that a leader understands the requests of these two modules
 
 cdef enum:
-    MAX_WORDS = 64             # of a deduplicated command
-    MAX_SKIPPED = 50000         # expired keys in one page
-    PLAIN = 3                   # higher protocol bytes mark transactions and watches (request.pxd)
+    MAX_WORDS = 64             # the most arguments of a nested command that are parsed to identify it
+    MAX_SKIPPED = 50000         # the most expired keys that one page skips
+    # the highest protocol byte of a plain command; higher ones mark transactions and watches (request.pxd)
+    PLAIN = 3
 
 
 # ------------------------------------------------------------------------------------------------------------- reading
 
 cdef bint is_as_it_was(Call* c, Key footprint) noexcept nogil:
-    """Whether everything that was read before is unchanged. If not, the reply says so."""
+    """Whether everything in the footprint is unchanged since the client read it. If not, reply with an error."""
     cdef Reader r
     cdef bint changed = False
     cdef uint64_t database
@@ -96,7 +98,7 @@ cdef void begin_page(Call* c, Cursor* at, Key first, Key end, bint backwards) no
 
 
 cdef inline bint is_behind(Key key, Key first, Key end, bint backwards) noexcept nogil:
-    """Past the last key that is asked for."""
+    """Whether `key` lies beyond the requested range, in the direction of the scan."""
     if backwards:
         return key_compare(key, first) < 0
     return end.size != 0 and key_compare(key, end) >= 0
@@ -143,7 +145,7 @@ cdef void read(Call* c) noexcept nogil:
             else:
                 reply_nil(c)
             shown += 1
-            if c.reads != NULL and most == 1 and end.size == key.size + 1:      # a lookup, unlike a listing, is a use
+            if c.reads != NULL and most == 1 and end.size == key.size + 1:      # a lookup is an access; a listing is not
                 note_read(c.reads, c.database, key)
         if backwards:
             cursor_back(&at)
@@ -160,7 +162,7 @@ cdef void read(Call* c) noexcept nogil:
 
 
 cdef void reply_lock(Call* c, Key name, const Item* item, bint with_note) noexcept nogil:
-    """_store/locks.pxd describes the value."""
+    """Reply with one lock. _store/locks.pxd describes the format of its value."""
     cdef Key value = value_bytes(c.base, item)
     cdef int64_t token = 0, granted_ms = c.now_ms
     cdef uint32_t head = min(value.size, <uint32_t>24)
@@ -177,9 +179,10 @@ cdef void reply_lock(Call* c, Key name, const Item* item, bint with_note) noexce
 
 
 cdef void list_locks(Call* c) noexcept nogil:
-    """A semaphore needs the log to decide each expiry, so that no renewal revives a permit that was left out.
+    """TENURE.LOCKS and TENURE.HOLDERS: list the locks that have not expired.
 
-    That may take a write. Other listings go by the clock, and so work in a read-only database.
+    For a semaphore, the log must confirm each expiry, so that no renewal revives a permit that the listing left out. The
+    confirmation may take a write. Other listings go by the clock, and so work in a read-only database.
     """
     cdef bint in_range = c.count == 3
     cdef bint is_exact = in_range and c.arguments[1].size >= 11 and memcmp(c.arguments[1].bytes, b"\0semaphore:", 11) == 0
@@ -214,7 +217,7 @@ cdef void list_locks(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ watching
 
 cdef bint reply_change(Call* c, const KeyChange* one) noexcept nogil:
-    # relaxed: this thread stores it. Not `c.root`, which has changes that may never be committed
+    # relaxed: this thread stores `published`. `c.root` would be wrong here, because its changes may never be committed.
     cdef const Root* committed = <const Root*>space_at(c.base, c.store.versions.shared.published.load(memory_order_relaxed))
     cdef Key value = one.value
     cdef const Item* item
@@ -289,7 +292,7 @@ cdef void changes(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ requests
 
 cdef bint is_simple_command(Reader* r) noexcept nogil:
-    """Whether it only reads keys or changes strings, and neither blocks nor contains other commands."""
+    """Whether the request is a non-blocking string or generic key command. None of these contains other commands."""
     cdef Key words[MAX_WORDS]
     cdef uint64_t count
     cdef uint32_t i
@@ -313,7 +316,7 @@ cdef bint is_simple_command(Reader* r) noexcept nogil:
 
 
 cdef bint may_ask(Key request, bint waits) noexcept nogil:
-    """Whether clients may have this evaluated. It must not touch the group's own database or nest another such call."""
+    """Whether a client may send this request. It must not touch the group's own database or nest another such call."""
     cdef Reader r
     cdef char language = request.bytes[0] if request.size else 0
     r.at = request.bytes
@@ -323,7 +326,7 @@ cdef bint may_ask(Key request, bint waits) noexcept nogil:
         return language == LANGUAGE_LOCK
     if language == LANGUAGE_DEDUPLICATED:
         if request.size <= 9:
-            return request.size == 9        # a session's last word
+            return request.size == 9        # only a session id: the client ends its session
         r.at += 9
         take_number(&r)
         take_number(&r)
@@ -352,7 +355,7 @@ cdef void ask(Call* c, uint64_t ticket) noexcept nogil:
     elif code == EVALUATION_BLOCKED:
         c.blocked = True
     elif code == EVALUATION_NO_MEMORY or code == EVALUATION_TOO_LARGE:
-        c.full = True           # the reply says which
+        c.full = True           # `reply_store_full` tells the two apart
     else:
         reply_error(c, b"ERR not a request")
     answer.release()
@@ -398,7 +401,7 @@ cdef Blob* call_repetition(Blob* command) noexcept nogil:
 
 
 cdef bint is_error_reply(Blob* answer) noexcept nogil:
-    """The request's own answer is always a string, even if that contains an error."""
+    """Whether the command itself was refused. The nested request's answer is always a bulk string, even if it is an error."""
     return answer.size != 0 and answer.bytes()[0] == c"-"
 
 
@@ -412,7 +415,7 @@ cdef const Envelope* call_envelope() noexcept nogil:
     return &envelope
 
 
-# ------------------------------------------------------------------------------------------- clients that have gone
+# --------------------------------------------------------------------------------------------- disconnected clients
 
 cdef Blob* withdrawal_new(Blob* request) noexcept nogil:
     cdef Key command, asked

@@ -1,5 +1,7 @@
-"""PUBLISH and SPUBLISH: messages go through the log, and each member delivers them as it applies them. So a subscriber
-that hears of a change can read it on every member."""
+"""PUBLISH and SPUBLISH. Messages go through the log, and each member delivers a message when it applies the entry.
+
+So a subscriber that is notified of a change can read that change on every member.
+"""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 

@@ -35,14 +35,14 @@ cdef enum:
     RANDOM_ATTEMPTS = 100
 
 cdef struct Scan:
-    uint64_t cursor             # the cursor; 0 at the start and at the end
-    uint64_t count              # how many to examine, including expired ones
+    uint64_t cursor             # 0 at the start and at the end of a scan
+    uint64_t count              # COUNT: how many keys to examine, including expired ones
     Key pattern
-    bint any_name               # there is no pattern
+    bint any_name               # the pattern is absent or `*`
     Key prefix                  # the common prefix of all matches
-    Key type                    # null: any
+    Key type                    # TYPE; null bytes: any type
     bint no_values
-    const Item* field_ends      # of the hash; null: no element has a TTL
+    const Item* field_ends      # the TTLs of a hash's fields; null: no element has a TTL
 
 
 cdef bint take_pattern(Call* c, Scan* s, Key pattern) noexcept nogil:
@@ -58,7 +58,7 @@ cdef bint take_pattern(Call* c, Scan* s, Key pattern) noexcept nogil:
 
 cdef inline void begin_scan(Scan* s) noexcept nogil:
     memset(s, 0, sizeof(Scan))
-    s.prefix.bytes = b""        # memcmp may not be given NULL, not even for no bytes
+    s.prefix.bytes = b""        # memcmp must not get NULL, even with a size of 0
 
 
 cdef inline bint has_prefix(const Scan* s, Key key) noexcept nogil:
@@ -76,7 +76,7 @@ cdef inline uint32_t keys_of(const Call* c) noexcept nogil:
 
 
 cdef bint scan_keys(Call* c, Scan* s, Vec[Key]* found) noexcept nogil:
-    """False: a read cannot tell, or there is no room."""
+    """Collect one page of matching keys. Returns False if the call became `undecided`, `full` or `lost`."""
     cdef Cursor cursor
     cdef Item* item
     cdef Key key
@@ -118,7 +118,7 @@ cdef void keys(Call* c) noexcept nogil:
 
 
 cdef const Item* any_live_key(Call* c, uint64_t count) noexcept nogil:
-    """For a database in which nearly all `count` keys have expired. Null: all have."""
+    """Pick a live key from a database in which nearly all `count` keys have expired. Returns null if all have."""
     cdef uint32_t ends = c.root.databases[c.database].ends
     cdef uint64_t expired = expired_count(c.base, c.root, c.database, c.now_ms), with_ttl = tree_count(c.base, ends)
     cdef Cursor cursor
@@ -230,7 +230,7 @@ cdef inline bint is_wanted(Call* c, const Scan* s, Key name) noexcept nogil:
 
 
 cdef bint scan_packed(Call* c, const Item* item, Scan* s, Vec[Element]* found) noexcept nogil:
-    """All at once, as Redis does."""
+    """Scan a packed collection. As in Redis, one call returns all of its matches."""
     cdef Element element
     cdef Walk w
     s.cursor = 0

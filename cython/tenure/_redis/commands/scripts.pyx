@@ -1,10 +1,10 @@
-"""EVAL and SCRIPT. The text of a script is a part of the group's state, in a database of its own, under its SHA1: the
-next leader has it.
+"""EVAL and SCRIPT. The text of each script is part of the group's state, so the next leader has it too.
 
-    scripts     those of SCRIPT LOAD: until SCRIPT FLUSH
-    evaluated   those from EVAL: a limited number, then each new one evicts another. Programs that write a new script
-        for
-                every call would fill the state otherwise
+Two hashes in an internal database hold the scripts by their SHA1:
+
+    scripts     from SCRIPT LOAD: kept until SCRIPT FLUSH
+    evaluated   from EVAL: at most MAX_EVALUATED, then each new script evicts another. Otherwise, a program that
+                generates a new script for every call would fill the state.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -64,7 +64,7 @@ cdef bint text_in_state(Call* c, Key sha, Key* text) noexcept nogil:
 
 
 cdef bint is_in_state(Call* c, Script* script) noexcept nogil:
-    """Skips the lookup if the group's own database has not changed since the last one."""
+    """Whether the state holds the script. Skips the lookup if the group's own database is unchanged since the last lookup."""
     cdef uint64_t digest = c.root.databases[<int>OWN_DATABASE].digest
     cdef Key text
     if script.known != digest or digest == 0:
@@ -75,7 +75,7 @@ cdef bint is_in_state(Call* c, Script* script) noexcept nogil:
 
 
 cdef bint free_script_slot(Call* c) noexcept nogil:
-    """Make room for one more script from EVAL."""
+    """If the cache of EVAL's scripts is full, evict one at random."""
     cdef Item* item = key_find(c.base, c.root, OWN_DATABASE, EVALUATED)
     cdef uint64_t count = elements_count(c.base, item) if item != NULL else 0
     cdef Element element
@@ -102,7 +102,7 @@ cdef bint refuse_word(Call* c, const char* why, Key word) noexcept nogil:
 
 
 cdef bint take_flags(Call* c, Key words, uint32_t* flags) noexcept nogil:
-    """Separated by commas."""
+    """Parse the comma-separated flags of a script's shebang line, and add them to `flags`."""
     cdef const char* end
     cdef Key word
     cdef uint32_t flag
@@ -119,7 +119,10 @@ cdef bint take_flags(Call* c, Key words, uint32_t* flags) noexcept nogil:
 
 
 cdef bint take_heading(Call* c, Key text, uint32_t* flags, uint32_t* body) noexcept nogil:
-    """Parse a script's `#!lua flags=...` line. `body`: where the line ends. False: the reply has the error."""
+    """Parse a script's optional `#!lua flags=...` line, and set `body` to the offset at which the line ends.
+
+    If the line is invalid, reply with an error and return False.
+    """
     cdef const char* end
     cdef const char* at
     cdef Key word
@@ -149,7 +152,7 @@ cdef bint take_heading(Call* c, Key text, uint32_t* flags, uint32_t* body) noexc
 
 
 cdef int compile_text(Call* c, Interpreter* i, Key sha, Key text) noexcept nogil:
-    """Returns its slot in the interpreter; -1: the reply has the error."""
+    """Compile a script and return its slot in the interpreter. On failure, reply with an error and return -1."""
     cdef uint32_t flags, body
     cdef int script
     if not take_heading(c, text, &flags, &body):
@@ -164,8 +167,9 @@ cdef int compile_text(Call* c, Interpreter* i, Key sha, Key text) noexcept nogil
 
 
 cdef int script_by_text(Call* c, Interpreter* i, Key text, bint loads) noexcept nogil:
-    """Compile a script and store it in the state, permanently for SCRIPT LOAD. -1: the reply has an error, the call must
-    run as an atomic write, or there is no room.
+    """Compile a script, store it in the state, and return its slot. With `loads` (SCRIPT LOAD), it is never evicted.
+
+    Returns -1 after replying with an error, if the call must run as an atomic write, or if the store is full.
     """
     cdef int script = find_text(i, text)
     cdef char sha[SHA_BYTES]

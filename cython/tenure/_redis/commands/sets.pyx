@@ -1,4 +1,4 @@
-"""Sets: an element is a member, without a value."""
+"""The set commands. A set is a collection whose elements have a member as key, and no value."""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free
@@ -85,7 +85,7 @@ cdef void smismember(Call* c) noexcept nogil:
 
 
 cdef bint move_member(Call* c, bint in_target) noexcept nogil:
-    """A target that has the member already is left alone, so that WATCH sees no change."""
+    """Move SMOVE's member. A target that already has the member is left alone, so that WATCH sees no change."""
     if not changed(c, drop_element(&c.store.head, c.database, c.arguments[1], c.arguments[3])):
         return False
     announce_changes(c, b"srem")
@@ -168,7 +168,7 @@ cdef void srandmember(Call* c) noexcept nogil:
 
 
 cdef bint pop_one(Call* c, const Item* item) noexcept nogil:
-    """Replies with a member and takes it out."""
+    """Reply with a random member, and remove it."""
     cdef Walk w
     cdef Element element
     walk_select(&w, c.base, item, random_below(elements_count(c.base, item)))
@@ -206,9 +206,9 @@ cdef void spop(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------- combinations
 
 cdef struct Sets:
-    # One operand of a combination; null: an empty set.
+    # The operands of a union, intersection or difference. A null item is an empty set.
     Vec[Item*] items
-    uint32_t first              # where the walk begins
+    uint32_t first              # the index of the first set to walk
 
 
 cdef bint take_sets(Call* c, uint32_t begin, uint32_t count, Sets* sets) noexcept nogil:
@@ -245,7 +245,7 @@ cdef bint in_earlier(Call* c, const Sets* sets, uint32_t end, Key member) noexce
 
 
 cdef uint64_t combine(Call* c, Sets* sets, Combination how, uint64_t limit, Vec[Key]* found) noexcept nogil:
-    """Count the members up to `limit`, and add them to `found` unless that is null. They point into the sets."""
+    """Count the result's members up to `limit`, and add them to `found` unless it is null. They point into the sets."""
     cdef uint64_t count = 0
     cdef uint32_t i, last = 1
     cdef Element element

@@ -34,13 +34,13 @@ cdef struct Source:
     Item* item                  # null: an empty set
     double weight
     uint64_t size
-    uint32_t order              # among the arguments
+    uint32_t order              # its index among the source keys
 
 cdef struct Sources:
     Vec[Source] sets
     Aggregate aggregate
     bint scores                 # WITHSCORES
-    uint64_t limit              # of a count
+    uint64_t limit              # LIMIT of ZINTERCARD
 
 cdef extern from "<algorithm>" namespace "std" nogil:
     void sort_sources "std::sort"(
@@ -124,7 +124,7 @@ cdef bint take_options(Call* c, uint32_t i, Combination how, Purpose purpose, So
 
 
 cdef bint take_sources(Call* c, uint32_t begin, Combination how, Purpose purpose, Sources* s) noexcept nogil:
-    """Parse the sources, whose count is the argument `begin`. False: the reply has the error."""
+    """Parse `numkeys` at position `begin`, the keys and the options. On failure, reply with an error and return False."""
     cdef char text[128]
     cdef int64_t count
     if not take_integer(c, c.arguments[begin], &count):
@@ -157,7 +157,7 @@ cdef inline double weighted(double score, double weight) noexcept nogil:
 cdef inline double aggregated(Aggregate how, double a, double b) noexcept nogil:
     if how == SUM:
         a += b
-        return 0 if isnan(a) else a             # two infinities
+        return 0 if isnan(a) else a             # the sum of inf and -inf
     if how == LEAST:
         return b if b < a else a
     return b if b > a else a
@@ -223,7 +223,7 @@ cdef bint unite(Call* c, const Sources* s, Vec[Scored]* found) noexcept nogil:
 
 
 cdef uint64_t combine(Call* c, Sources* s, Combination how, Vec[Scored]* found) noexcept nogil:
-    """Count the members up to the limit, and add them to `found` unless that is null."""
+    """Count the result's members up to the limit, and add them to `found` unless it is null."""
     cdef Source* first = s.sets.data
     cdef uint64_t count = 0
     cdef Subtracted others
@@ -231,7 +231,7 @@ cdef uint64_t combine(Call* c, Sources* s, Combination how, Vec[Scored]* found) 
     cdef Scored one
     cdef double score
     cdef Walk w
-    if how != DIFFERENCE:       # the smallest set's score comes first, as in Redis: sums of floats depend on it
+    if how != DIFFERENCE:       # smallest set first, as in Redis, because a sum of floats depends on the order
         sort_sources(s.sets.data, s.sets.data + s.sets.size, smaller)
     if how == UNION:
         if not unite(c, s, found):

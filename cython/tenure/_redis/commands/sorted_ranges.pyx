@@ -26,7 +26,7 @@ cdef extern from *:
     #include <cmath>
     #include <cstdlib>
     #include <cstring>
-    // As Redis reads the bounds of a range: nothing is 0, and too large is infinite.
+    // Parses a score bound as Redis does: an empty string is 0, and an overflow is infinity.
     static inline bool read_bound(const char* text, std::size_t size, double* value) {
         char copy[512];
         char* end;
@@ -51,10 +51,10 @@ cdef enum Direction:
 
 cdef struct Bound:
     bint exclusive
-    int64_t rank                # may count from the end
+    int64_t rank                # negative: counted from the end
     double score
     Key member
-    int32_t beyond              # for a member bound: -1 is before all, 1 after all
+    int32_t beyond              # for a BYLEX bound: -1 for `-`, 1 for `+`, otherwise 0
 
 cdef struct Range:
     RangeBy by
@@ -63,7 +63,7 @@ cdef struct Range:
 
 cdef struct Ranks:
     uint64_t begin
-    uint64_t end                # not below `begin`
+    uint64_t end                # exclusive; never below `begin`
 
 
 # ------------------------------------------------------------------------------------------------------------- bounds
@@ -102,7 +102,7 @@ cdef bint take_range(Call* c, RangeBy by, Key low, Key high, Range* range_) noex
 
 
 cdef uint64_t rank_of_member(Call* c, const Item* item, const Bound* bound, bint behind) noexcept nogil:
-    """In a set whose members all have one score."""
+    """`rank_of` for a BYLEX bound. All members of the set must have the same score."""
     cdef Vec[char] bytes
     cdef Element first
     cdef Walk w
@@ -119,7 +119,7 @@ cdef uint64_t rank_of_member(Call* c, const Item* item, const Bound* bound, bint
     bytes.put(first.key.bytes, SCORE_BYTES)
     bytes.put(bound.member.bytes, bound.member.size)
     if behind:
-        bytes.put_byte(0)       # the smallest greater key
+        bytes.put_byte(0)       # the first possible key after the bound
     c.lost = c.lost or bytes.failed
     key = Key(bytes.data, <uint32_t>bytes.size)
     rank = elements_below(c.base, item, key)
@@ -128,7 +128,7 @@ cdef uint64_t rank_of_member(Call* c, const Item* item, const Bound* bound, bint
 
 
 cdef uint64_t rank_of(Call* c, const Item* item, RangeBy by, const Bound* bound, bint behind) noexcept nogil:
-    """How many members are before a bound, or with `behind` not after it."""
+    """The number of members below the bound. With `behind`, members equal to the bound count too."""
     cdef char front[SCORE_BYTES]
     cdef Key key
     if by == BY_MEMBER:
@@ -212,7 +212,7 @@ cdef Ranks ranks_in(Call* c, const Item* item, const Range* range_, bint reverse
 
 
 cdef Ranks limited(Ranks ranks, bint reversed, int64_t offset, int64_t limit) noexcept nogil:
-    """`limit` below 0: there is none."""
+    """Apply LIMIT's offset and count to `ranks`. A negative `limit` means no limit."""
     cdef uint64_t count = ranks.end - ranks.begin
     if offset < 0 or <uint64_t>offset >= count:
         ranks.end = ranks.begin
@@ -313,7 +313,7 @@ cdef void store_range(Call* c, const Item* item, Ranks ranks) noexcept nogil:
 
 
 cdef void range_from(Call* c, uint32_t source, RangeBy by, Direction direction) noexcept nogil:
-    """`source` is the position of the key, which the bounds follow. It is the second argument if the range is stored."""
+    """Run a command of the ZRANGE family. `source` is the position of the source key: 2 for ZRANGESTORE, otherwise 1."""
     cdef bint refused, stores = source == 2
     cdef Options o
     cdef Range range_
@@ -370,7 +370,7 @@ cdef void zrevrangebylex(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------ counts and removals
 
 cdef bint take_ranks(Call* c, RangeBy by, Ranks* ranks) noexcept nogil:
-    """Parse the key and the bounds after it. False: the reply is an error."""
+    """Find the ranks of the range that the key and its two bounds describe. Returns False after replying with an error."""
     cdef bint refused
     cdef Range range_
     cdef Item* item

@@ -12,5 +12,5 @@ cdef struct Adding:
     bint changes                # CH: also count the members whose score changed
     bint increments
 
-# Performs ZADD on the first argument's sorted set, and replies.
+# Performs ZADD on the sorted set that the first argument names, and replies.
 cdef void add_all(Call* c, const Adding* how, const Vec[Scored]* members) noexcept nogil

@@ -158,7 +158,7 @@ cdef void zrem(Call* c) noexcept nogil:
     remove_elements(c, TYPE_SORTED_SET)
 
 
-# ------------------------------------------------------------------------------------------------------------- asking
+# ------------------------------------------------------------------------------------------------------------ reading
 
 cdef void zcard(Call* c) noexcept nogil:
     reply_elements_count(c, TYPE_SORTED_SET)
@@ -231,7 +231,7 @@ cdef void zrandmember(Call* c) noexcept nogil:
     reply_random_elements(c, TYPE_SORTED_SET, b"withscores")
 
 
-# ------------------------------------------------------------------------------------------------------------- taking
+# ------------------------------------------------------------------------------------------------------------ popping
 
 cdef void pop_several(Call* c, Key key, Item* item, bint highest, uint64_t count, bint in_pairs) noexcept nogil:
     """Remove members from one end, and reply with an array of them and their scores."""

@@ -1,7 +1,7 @@
-"""SORT: sorts the elements of a list, set or sorted set, optionally by and with the values of other keys.
+"""SORT: sorts the elements of a list, set or sorted set. BY sorts by the values of other keys, and GET returns such values.
 
-A pattern stands for a value: `#` is the element itself; otherwise its first `*` is replaced by the element, which gives the
-name of a string, or with `->field` after it of a field in a hash.
+The patterns of BY and GET select a value for each element. `#` selects the element itself. In any other pattern, the element
+replaces the first `*`. The result names a string key or, if it ends in `->field`, a field of a hash.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -28,7 +28,7 @@ from tenure._store.tree.tree cimport key_compare
 
 cdef struct Sorted:
     Key element
-    Key weight                  # bytes null: there is none
+    Key weight                  # the value to sort by; null bytes: there is none
     double number
 
 cdef extern from "<algorithm>" namespace "std" nogil:
@@ -43,8 +43,8 @@ cdef struct Options:
     bint backward
     bint as_text                # ALPHA
     bint as_it_is               # BY a pattern without `*`: do not sort
-    Key by                      # bytes null: the elements themselves
-    Key target                  # null bytes: reply instead of storing
+    Key by                      # the pattern of BY; null bytes: sort by the elements themselves
+    Key target                  # the key of STORE; null bytes: reply instead of storing
     int64_t offset
     int64_t limit               # below 0: none
     Vec[Key] get
@@ -113,7 +113,10 @@ cdef Key value_of(Call* c, const Item* item, bint in_hash, Key field) noexcept n
 
 
 cdef const Item* read_without_removal(Call* c, Key key) noexcept nogil:
-    """A pattern stands for any number of keys, so removing the expired ones could exceed the size of an entry."""
+    """Read a key, but do not remove it if it has expired.
+
+    A pattern can name any number of keys, so removing the expired ones could exceed the size limit of a log entry.
+    """
     cdef const Item* item = key_find(c.base, c.root, c.database, key)
     if item != NULL and has_expired(c, end_of(item)):
         return NULL
@@ -123,7 +126,7 @@ cdef const Item* read_without_removal(Call* c, Key key) noexcept nogil:
 
 
 cdef Key look_up(Call* c, Key pattern, Key element) noexcept nogil:
-    """What a pattern stands for; bytes null: nothing."""
+    """The value that a pattern selects for `element`. Its bytes are null if there is none."""
     cdef Vec[char] name
     cdef const char* star
     cdef Key before = pattern, behind, field = NOTHING, key
@@ -185,7 +188,7 @@ cdef bint gather(Call* c, const Item* item, Vec[Sorted]* all) noexcept nogil:
 
 
 cdef bint weigh(Call* c, const Options* o, Vec[Sorted]* all) noexcept nogil:
-    """False: a value that must be a number is not one."""
+    """Look up each element's weight. If a weight must be a number and is not, reply with an error and return False."""
     cdef Sorted* one
     cdef uint64_t i
     for i in range(all.size):

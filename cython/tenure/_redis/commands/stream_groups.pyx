@@ -198,7 +198,7 @@ cdef bint open_pending(Call* c, Stream* s, Group* group) noexcept nogil:
     return False
 
 
-cdef void reply_holders(Call* c, const Stream* s, const Group* group) noexcept nogil:
+cdef void reply_consumer_counts(Call* c, const Stream* s, const Group* group) noexcept nogil:
     """Reply with the consumers that have pending entries, and their counts."""
     cdef RecordKey prefix = group_key(CONSUMER_RECORD, group.number), held
     cdef size_t begin = c.reply.size
@@ -242,7 +242,7 @@ cdef void reply_summary(Call* c, const Stream* s, const Group* group) noexcept n
     walk_select(&w, c.base, s.item, records_below(s, &prefix) + count - 1)
     walk_element(&w, &element)
     reply_id(c, id_in(&element))
-    reply_holders(c, s, group)
+    reply_consumer_counts(c, s, group)
 
 
 cdef struct Asking:
@@ -250,7 +250,7 @@ cdef struct Asking:
     int64_t limit
     Id first
     Id last
-    Key consumer                # bytes null: any
+    Key consumer                # null bytes: all consumers
 
 
 cdef bint take_asking(Call* c, Asking* a) noexcept nogil:
@@ -324,12 +324,12 @@ cdef void xpending(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ claiming
 
 cdef struct Claim:
-    int64_t idle_ms             # at least
+    int64_t idle_ms             # min-idle-time
     int64_t delivered_ms
-    int64_t deliveries          # below 0: one more than before
+    int64_t deliveries          # RETRYCOUNT; negative: increment the delivery count, except with JUSTID
     bint forced
     bint only_ids
-    Id last                     # LASTID: the group has read at least up to here
+    Id last                     # LASTID: raises the group's last delivered id to at least this
 
 
 cdef bint take_number(Call* c, uint32_t at, const char* otherwise, int64_t* value) noexcept nogil:
@@ -377,13 +377,13 @@ cdef bint take_claim(Call* c, uint32_t i, Claim* claim) noexcept nogil:
             return False
         i += 1
     if not timed or not 0 <= claim.delivered_ms <= c.now_ms:
-        claim.delivered_ms = c.now_ms       # an impossible time is not an error
+        claim.delivered_ms = c.now_ms       # a time that is negative or in the future is not an error
     return True
 
 
 cdef bint hand_over(
         Stream* s, Group* group, Id id, const Claim* claim, Pending* pending, const Element* entry) noexcept nogil:
-    """A pending entry goes to the consumer of the command, and into the reply."""
+    """Assign a pending entry to the command's consumer, and append the entry or its id to the reply."""
     cdef Consumer consumer
     if claim.only_ids:
         reply_id(s.call, id)
@@ -483,7 +483,7 @@ cdef void reply_ids(Call* c, const Vec[Id]* ids) noexcept nogil:
 
 cdef void claim_all(
         Stream* s, Group* group, const Claim* claim, Id first, int64_t limit, Vec[Id]* deleted) noexcept nogil:
-    """Examines at most ten times as many entries as it may return."""
+    """Claim entries for XAUTOCLAIM, and reply with the next cursor and the entries. Examines at most 10 * `limit` entries."""
     cdef RecordKey prefix = group_key(PENDING_RECORD, group.number), key = pending_key(group.number, first), record_key
     cdef size_t begin = s.call.reply.size, end
     cdef int64_t looks = limit * 10

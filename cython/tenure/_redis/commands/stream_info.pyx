@@ -42,7 +42,7 @@ cdef void reply_read(Call* c, const Group* group) noexcept nogil:
         reply_integer(c, group.read)
 
 
-# --------------------------------------------------------------------------------------------------------- in a few words
+# --------------------------------------------------------------------------------------------------- GROUPS and CONSUMERS
 
 cdef void groups(Call* c) noexcept nogil:
     cdef RecordKey prefix = kind_key(GROUP_RECORD)
@@ -104,10 +104,10 @@ cdef void consumers(Call* c) noexcept nogil:
         walk_next(&w)
 
 
-# ------------------------------------------------------------------------------------------------------------ in full
+# ------------------------------------------------------------------------------------------------------------- STREAM
 
 cdef void reply_pending(Call* c, const Stream* s, const Group* group, RecordKey prefix, int64_t limit) noexcept nogil:
-    """Of a group, with the consumers' names, or of one consumer."""
+    """Reply with the pending entries of a group or of one consumer, as `prefix` selects. A group's also name their consumer."""
     cdef bint named = prefix.bytes[0] == PENDING_RECORD
     cdef uint64_t count = min(records_count(s, &prefix), <uint64_t>limit)
     cdef Element element, name

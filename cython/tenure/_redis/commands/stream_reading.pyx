@@ -22,7 +22,7 @@ from tenure._store.state.elements cimport TYPE_STREAM, Element, Walk, walk_next
 from tenure._store.tree.node cimport Key
 
 cdef enum:
-    ID_BYTES = 42               # two numbers, a hyphen and the zero of `snprintf`
+    ID_BYTES = 42               # two numbers, a hyphen and the terminating zero
 
 cdef struct Reading:
     bint by_group
@@ -31,7 +31,7 @@ cdef struct Reading:
     int64_t timeout_ms
     Key group                   # bytes null: not given
     Key consumer
-    uint64_t limit              # entries of each stream
+    uint64_t limit              # COUNT: the most entries from each stream
     uint32_t keys               # the position of the first key
     uint32_t streams
 
@@ -177,7 +177,7 @@ cdef bint fix_stream_ids(Call* c, FixedIds* into) noexcept nogil:
         return False
     for i in range(r.streams):
         id = &into.arguments.data[r.keys + r.streams + i]
-        c.undecided = False     # it is set for a key that may have expired, which only the leader can tell
+        c.undecided = False     # a lookup sets this if the key may have expired, which only the leader can confirm
         if id.size == 1 and id.bytes[0] in b"$+" and take_cursor(c, &r, i, &cursor) and not c.undecided:
             id.bytes = into.texts.extend(ID_BYTES)
             id.size = snprintf(
@@ -306,7 +306,7 @@ cdef void read_stream(Call* c, const Reading* r, const StreamCursor* cursor, Key
 
 
 cdef void wait(Call* c, const Reading* r, const Vec[StreamCursor]* cursors) noexcept nogil:
-    """Block for entries after these ids, so that `$` keeps its current meaning."""
+    """Block for entries after the cursors' ids, or reply nil. The note saves the ids, so `$` keeps its current meaning."""
     cdef Key note
     note.bytes = <const char*>cursors.data
     note.size = <uint32_t>(cursors.size * sizeof(StreamCursor))
@@ -334,7 +334,7 @@ cdef void read(Call* c, const Reading* r, const Vec[StreamCursor]* cursors) noex
 
 
 cdef bint group_remains(Call* c, const Reading* r, Key key) noexcept nogil:
-    """Checks a key of an XREADGROUP that was blocked. False: the reply says what is gone."""
+    """Whether the stream and the group of a blocked XREADGROUP still exist. If not, reply with an error."""
     cdef Group group
     cdef Stream s
     if still_lacks(c, key, TYPE_STREAM):
@@ -360,7 +360,7 @@ cdef void run(Call* c, bint by_group) noexcept nogil:
     taken = cursors.reserve(r.streams)
     c.lost = c.full = not taken
     for i in range(r.streams):
-        if note.size:       # it was blocked: `$` keeps the meaning that it had then
+        if note.size:       # the command was blocked before, so `$` keeps its earlier meaning
             memcpy(&cursor, note.bytes + i * sizeof(StreamCursor), sizeof(StreamCursor))
             taken = taken and (not by_group or group_remains(c, &r, c.arguments[r.keys + i]))
         else:

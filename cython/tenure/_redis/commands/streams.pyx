@@ -20,7 +20,7 @@ from tenure._store.state.elements cimport Element, Walk, walk_back, walk_next, w
 from tenure._store.tree.node cimport Key
 
 cdef enum:
-    TRIMMED_AT_ONCE = 10000     # the most entries that one trim with `~` removes
+    TRIMMED_AT_ONCE = 10000     # the default LIMIT of a trim with `~`
 
 
 # ------------------------------------------------------------------------------------------------------------ trimming
@@ -30,15 +30,15 @@ cdef enum TrimBy:
 
 cdef struct Trim:
     TrimBy by
-    bint roughly                # ~
+    bint roughly                # `~`: approximate trimming
     bint limited
     int64_t limit
-    int64_t length              # to keep
-    Id first                    # to keep
+    int64_t length              # MAXLEN: the number of entries to keep
+    Id first                    # MINID: the lowest id to keep
 
 
 cdef bint take_trim(Call* c, uint32_t* at, Trim* trim) noexcept nogil:
-    """Parse MAXLEN or MINID at `at`, and leave `at` on its last word."""
+    """Parse MAXLEN or MINID at `at`, and leave `at` on the option's last argument."""
     cdef bint by_length = is_word(c.arguments[at[0]], b"maxlen")
     cdef Key next = c.arguments[at[0] + 1]
     if trim.by != BY_NOTHING:
@@ -83,7 +83,7 @@ cdef bint trim_fits(Call* c, Trim* trim) noexcept nogil:
 
 
 cdef int64_t trimmed(Stream* s, const Trim* trim) noexcept nogil:
-    """Returns how many entries were removed. `~` may keep more, but need not."""
+    """Trim the stream, and return the number of removed entries. `~` trims exactly too, up to its LIMIT."""
     cdef int64_t excess = 0
     cdef RecordKey entries = kind_key(ENTRY_RECORD)
     cdef Id last = trim.first
@@ -124,8 +124,8 @@ cdef void xtrim(Call* c) noexcept nogil:
 cdef struct Adding:
     Trim trim
     bint only_there             # NOMKSTREAM
-    bint chosen                 # an id was given, at least its first half
-    bint any_sequence           # it is ms-*
+    bint chosen                 # the id is not `*`: the client gave at least its milliseconds
+    bint any_sequence           # the id has the form ms-*
     Id id
 
 
@@ -139,7 +139,7 @@ cdef bint take_new_id(Call* c, Key text, Adding* a) noexcept nogil:
 
 
 cdef uint32_t take_adding(Call* c, Adding* a) noexcept nogil:
-    """Parse the options, and return the position of the id; 0: the reply has the error."""
+    """Parse XADD's options and id, and return the position of the id. Returns 0 after replying with an error."""
     cdef uint32_t i = 2
     cdef Key word
     memset(a, 0, sizeof(Adding))
@@ -163,7 +163,7 @@ cdef uint32_t take_adding(Call* c, Adding* a) noexcept nogil:
 
 
 cdef bint choose_id(const Stream* s, const Adding* a, Id* id) noexcept nogil:
-    """False: the id would not be greater than all others."""
+    """Compute the new entry's id. Returns False if it would not be greater than the stream's last id."""
     id[0] = a.id
     if not a.chosen:
         id[0] = id_of(<uint64_t>date_of_time(s.call, s.call.now_ms), 0)

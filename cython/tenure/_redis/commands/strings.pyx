@@ -20,7 +20,7 @@ from tenure._store.tree.tree cimport keys_equal
 
 
 cdef bint get_typed(Call* c, Key key) noexcept nogil:
-    """Replies with a string, or nil; False: the reply is an error."""
+    """Reply with the key's string, or nil. For a key of another type, reply WRONGTYPE and return False."""
     cdef bint refused
     cdef Item* item = read_typed(c, key, TYPE_STRING, &refused)
     if refused:
@@ -39,11 +39,11 @@ cdef void get(Call* c) noexcept nogil:
 cdef struct Options:
     bint nx
     bint xx
-    uint32_t equal_at           # IFEQ: the argument that the value must equal; 0: none
+    uint32_t equal_at           # IFEQ: the position of the argument that the value must equal; 0: none
     bint get
     bint keep                   # KEEPTTL
     bint persist
-    ExpiryWord ends             # the expiry option; its argument is next
+    ExpiryWord ends             # the expiry option, whose value is the argument at `end_at`
     uint32_t end_at
 
 
@@ -87,7 +87,7 @@ cdef void set_(Call* c) noexcept nogil:
         return
     if o.get or o.equal_at:
         item = read_typed(c, c.arguments[1], TYPE_STRING, &refused)
-    else:       # only NX leaves an existing key unwritten, so only then must the lookup count as its use
+    else:       # a write counts as an access already, so the lookup counts only with NX, which leaves an existing key unwritten
         item = find_key(c, c.arguments[1]) if o.nx else peek_key(c, c.arguments[1])
     if refused:
         return
@@ -105,7 +105,7 @@ cdef void set_(Call* c) noexcept nogil:
     if not changed(c, put_string(&c.store.head, c.database, c.arguments[1], end_ms, c.arguments[2])):
         return
     if o.keep and item != NULL:
-        announce(c, NOTIFY_STRING, b"set", c.database, c.arguments[1])      # without `expire`
+        announce(c, NOTIFY_STRING, b"set", c.database, c.arguments[1])      # the TTL is unchanged, so no `expire` event
     if not o.get:
         reply_ok(c)
 
@@ -269,7 +269,10 @@ cdef void setrange(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ numbers
 
 cdef bint add_to(Call* c, Key key, int64_t by, int64_t* total, int64_t* end_ms) noexcept nogil:
-    """`end_ms` is the default expiry on entry, and the key's on return. False: an error was replied, or no room."""
+    """Add `by` to the integer at `key`, and set `total`. Returns False after an error, or if the store is full.
+
+    On entry, `end_ms` is the expiry for a key that has none. On return, it is the key's expiry.
+    """
     cdef char text[32]
     cdef bint refused
     cdef Item* item = find_typed(c, key, TYPE_STRING, &refused)

@@ -14,7 +14,7 @@ from tenure._store.state.elements cimport TYPE_STRING
 from tenure._store.tree.node cimport Item, Key
 
 cdef enum:
-    MAX_CELLS = 1 << 27        # of the table: 512 MiB
+    MAX_CELLS = 1 << 27        # the size limit of the table: 512 MiB
 
 cdef struct Run:
     # A contiguous match of the two strings.
@@ -54,7 +54,10 @@ cdef bint take_options(Call* c, Options* o) noexcept nogil:
 
 
 cdef void fill(uint32_t* table, Key a, Key b) noexcept nogil:
-    """Row by row: how much the first i bytes of one have in common with the first j of the other. The edges are zero."""
+    """Fill the table: cell (i, j) is the LCS length of the first i bytes of `a` and the first j bytes of `b`.
+
+    Row 0 and column 0 must be zero already.
+    """
     cdef uint64_t width = <uint64_t>b.size + 1, i, j
     cdef uint32_t* row
     for i in range(1, <uint64_t>a.size + 1):

@@ -30,22 +30,23 @@ from tenure._net.socket cimport (
 from tenure._net.tls cimport (
     TLS_IN_THE_CLEAR, TLS_SECURE, stream_drained, stream_receive, stream_send, tls_free, tls_goodbye, tls_wants_writable,
 )
-from tenure._redis.connections.addresses cimport MemberAddress, addresses_in, addresses_leader
-from tenure._redis.connections.authentication cimport forget_user, greet, notice_users
-from tenure._redis.connections.client_directory cimport directory_add, directory_remove
+from tenure._redis.connections.diagnostics.monitors cimport stop_monitoring, tell_monitor
+from tenure._redis.connections.diagnostics.statistics cimport COUNT_NS, count_command, count_up, statistics_free, statistics_new
 from tenure._redis.connections.dispatch cimport handle_request
-from tenure._redis.connections.monitors cimport stop_monitoring, tell_monitor
-from tenure._redis.connections.pauses cimport resume_clients
-from tenure._redis.connections.replies cimport op_new, op_refuse, ops_drain, ops_drainable, ops_forget
-from tenure._redis.connections.statistics cimport COUNT_NS, count_command, count_up, statistics_free, statistics_new
-from tenure._redis.connections.subscribers cimport listeners_free, listeners_new
-from tenure._redis.connections.subscriptions cimport tell_switch, unsubscribe_all
-from tenure._redis.connections.tagged cimport tagged_beat, tagged_drain, tagged_forget
-from tenure._redis.connections.tracking cimport stop_tracking, tracking_flush
-from tenure._redis.connections.types cimport (
+from tenure._redis.connections.local.authentication cimport forget_user, greet, notice_users
+from tenure._redis.connections.pushes.subscribers cimport listeners_free, listeners_new
+from tenure._redis.connections.pushes.subscriptions cimport tell_switch, unsubscribe_all
+from tenure._redis.connections.pushes.tracking cimport stop_tracking, tracking_flush
+from tenure._redis.connections.requests.pauses cimport resume_clients
+from tenure._redis.connections.requests.replies cimport op_new, op_refuse, ops_drain, ops_drainable, ops_forget
+from tenure._redis.connections.requests.tagged cimport tagged_beat, tagged_drain, tagged_forget
+from tenure._redis.connections.routing.redirection cimport review_redirection
+from tenure._redis.connections.state.addresses cimport MemberAddress, addresses_in, addresses_leader
+from tenure._redis.connections.state.client_directory cimport directory_add, directory_remove
+from tenure._redis.connections.state.types cimport (
     COMMANDS_PER_PASS, SLOT_BITS, Front, Op, OpKind, forget_parts, forget_watched, front_gauges_free, front_gauges_new,
 )
-from tenure._redis.connections.wording cimport error
+from tenure._redis.connections.state.wording cimport error
 from tenure._redis.table cimport command_at, commands_count
 from tenure._store.state.store cimport Store
 from tenure._store.tree.node cimport Key
@@ -187,7 +188,7 @@ cdef void client_drop(ClientSide* s, Client* c) noexcept nogil:
 
 cdef void side_admit(ClientSide* s, Client* c) noexcept nogil:
     cdef size_t count = s.clients.size + 1
-    # Room in the lists, so that neither marking a client nor giving its slot back ever needs memory.
+    # Reserve capacity in the lists, so that neither marking a client nor freeing its slot ever allocates.
     if not s.ready.reserve(count) or not s.dirty.reserve(count) or not s.free_slots.reserve(count):
         client_drop(s, c)
         return
@@ -218,10 +219,10 @@ cdef void side_admit(ClientSide* s, Client* c) noexcept nogil:
 
 
 cdef void client_close(ClientSide* s, Client* c) noexcept nogil:
-    """Its memory stays until the lists of this pass are done with it."""
+    """Close the connection. The Client is freed later, once it is in neither the `ready` nor the `dirty` list."""
     if c.fd < 0:
         return
-    # close() alone would do neither while a forked child shares the socket
+    # While a forked child shares the socket, close() alone would neither remove it from epoll nor end the connection.
     watch(s.epoll_fd, EPOLL_CTL_DEL, c.fd, 0, 0)
     tls_goodbye(c.tls)
     shutdown(c.fd, SHUT_RDWR)
@@ -352,7 +353,7 @@ cdef size_t receive(ClientSide* s, Client* c) noexcept nogil:
     cdef size_t pending = c.input.size - c.input_head, wanted = resp_wanted(&c.parser, pending), available
     cdef char* into
     cdef ssize_t count
-    # A large argument gets room as it comes, never at once for what was merely announced.
+    # The buffer for a large argument grows as its bytes arrive. The announced size is never allocated at once.
     wanted = max(<size_t>READ_BYTES, min(wanted, <size_t>MAX_READ_BYTES))
     into = reserve_input(c, wanted)
     if into == NULL:
@@ -392,7 +393,7 @@ cdef void explain_tls(ClientSide* s, Client* c) noexcept nogil:
 # ---- commands
 
 cdef bint execute_parsed(ClientSide* s, Client* c) noexcept nogil:
-    """The request in the parser. False: it has to wait."""
+    """Execute the request that the parser holds. Returns False if the request has to wait."""
     cdef size_t i
     cdef Key argument
     cdef size_t size = c.parser.arguments.size
@@ -433,7 +434,7 @@ cdef void break_off(ClientSide* s, Client* c) noexcept nogil:
 
 
 cdef bint serve_client(ClientSide* s, Client* c) noexcept nogil:
-    """True: there is more to do for it in the next pass."""
+    """Parse and execute the client's requests. Returns True if the client has more to do in the next pass."""
     cdef RespState state
     cdef uint32_t commands = 0
     cdef size_t bytes = 0
@@ -513,6 +514,8 @@ cdef void flush_client(ClientSide* s, Client* c) noexcept nogil:
     if not ops_drain(s, c) or (c.has_tagged_answers and not tagged_drain(s, c)):
         client_close(s, c)
         return
+    if c.redirection:
+        review_redirection(c)
     send_output(s, c)
     if c.fd < 0:
         return
@@ -613,12 +616,12 @@ cdef void side_serve(ClientSide* s) noexcept nogil:
 
 
 cdef void rotate(ClientSide* s, size_t kept, size_t served) noexcept nogil:
-    """ready[0 .. kept) had a turn and have more to do, ready[served ..) had none yet."""
+    """Move the clients that had no turn, ready[served:], in front of those that have more to do, ready[:kept]."""
     cdef size_t left = s.ready.size - served
     if left == 0:
         s.ready.size = kept
         return
-    # A reversal of each part, then of the whole, exchanges them without memory.
+    # Reversing each part and then the whole swaps the two parts in place.
     memmove(s.ready.data + kept, s.ready.data + served, left * sizeof(Client*))
     s.ready.size = kept + left
     reverse(s.ready.data, kept)
@@ -636,7 +639,7 @@ cdef void reverse(Client** items, size_t count) noexcept nogil:
 
 
 cdef void publish_key_counts(ClientSide* s) noexcept nogil:
-    """The loop's side adds what the store has counted, since no other thread may read that."""
+    """Publish the side's key counters. The loop's side adds the store's counters, which no other thread may read."""
     cdef const Store* store = s.front.store
     cdef bint is_loop = s.thread == NULL
     # relaxed, all: statistics

@@ -11,32 +11,33 @@ from tenure._redis.blocked cimport asks_to_wait
 from tenure._redis.call cimport (
     FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_MULTI, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, FLAG_WHILE_PAUSED, Command,
 )
-from tenure._redis.connections.client_commands cimport end_client
-from tenure._redis.connections.cluster cimport is_routed_here, refuse_route
-from tenure._redis.connections.monitor_lines cimport monitors_watched
-from tenure._redis.connections.monitors cimport show_request
-from tenure._redis.connections.pauses cimport is_paused
-from tenure._redis.connections.reading cimport (
-    READING_DONE, READING_ENDED, Reading, read_here, request_for_leader, value_bytes_of,
-)
-from tenure._redis.connections.replies cimport op_new, op_read, op_write, reply_in_turn
-from tenure._redis.connections.rights cimport is_forbidden
-from tenure._redis.connections.sentinel cimport awaits_election
-from tenure._redis.connections.session cimport session_execute
-from tenure._redis.connections.statistics cimport (
+from tenure._redis.connections.diagnostics.monitor_lines cimport monitors_watched
+from tenure._redis.connections.diagnostics.monitors cimport show_request
+from tenure._redis.connections.diagnostics.statistics cimport (
     COUNT_CALLS, COUNT_FAILED, COUNT_REJECTED, count_command, count_error, count_up,
 )
-from tenure._redis.connections.tagged cimport tagged_execute
-from tenure._redis.connections.tracking cimport choose_caching, may_cache, track_leader_read, track_read
-from tenure._redis.connections.transactions cimport (
+from tenure._redis.connections.local.client_commands cimport end_client
+from tenure._redis.connections.local.session cimport session_execute
+from tenure._redis.connections.local.transactions cimport (
     break_transaction, collect, discard_transaction, is_collecting, transact, write_marked,
 )
-from tenure._redis.connections.types cimport (
+from tenure._redis.connections.pushes.tracking cimport choose_caching, may_cache, track_leader_read, track_read
+from tenure._redis.connections.requests.pauses cimport is_paused
+from tenure._redis.connections.requests.reading cimport (
+    READING_DONE, READING_ENDED, Reading, read_here, request_for_leader, value_bytes_of,
+)
+from tenure._redis.connections.requests.replies cimport op_new, op_read, op_write, reply_in_turn
+from tenure._redis.connections.requests.rights cimport is_forbidden
+from tenure._redis.connections.requests.tagged cimport tagged_execute
+from tenure._redis.connections.routing.cluster cimport is_routed_here, refuse_route
+from tenure._redis.connections.routing.redirection cimport is_sent_on, may_send_on, send_request_on
+from tenure._redis.connections.routing.sentinel cimport awaits_election
+from tenure._redis.connections.state.types cimport (
     HEARS_ALL, HEARS_BUT_NEXT, HEARS_BUT_THIS, OP_IS_READ, OP_IS_WRITE, SESSION_AUTH, SESSION_CANCEL, SESSION_CLIENT,
     SESSION_DISCARD, SESSION_EXEC, SESSION_HELLO, SESSION_MULTI, SESSION_PING, SESSION_POLL, SESSION_QUEUE, SESSION_QUIT,
     SESSION_RESET, SESSION_SENTINEL, SESSION_UNWATCH, SESSION_WATCH, TRACKING_CACHING, TRACKING_NOLOOP, Op,
 )
-from tenure._redis.connections.wording cimport error, is_word
+from tenure._redis.connections.state.wording cimport error, is_word
 from tenure._redis.execute cimport check_request
 from tenure._redis.ownership cimport row_in
 from tenure._redis.table cimport arity_fits, command_of
@@ -88,7 +89,10 @@ cdef bint begin_write(
 
 
 cdef bint is_covered(const ClientSide* s, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """Under a grant, a command that names all its keys needs only the entries that may touch them."""
+    """Whether this member may answer the read from its own state, under the lease or a grant.
+
+    Under a grant, a command that names all its keys needs only the log entries that may touch those keys.
+    """
     cdef Cover cover = cover_here(s.front.member.lease, s.front.member.grant, s.front.member.applied)
     cdef int64_t at = command.first_key, last = command.last_key + (<int64_t>count if command.last_key < 0 else 0)
     if is_whole(cover):
@@ -104,7 +108,7 @@ cdef bint is_covered(const ClientSide* s, const Command* command, const Key* arg
 
 cdef bint execute_read_here(
         ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """Under the lease or a grant, if there is one. False: it has to be confirmed otherwise."""
+    """Run the read under the lease or a grant. Returns False if neither covers it, so that it needs confirmation."""
     cdef Reading reading
     if not is_covered(s, command, arguments, count):
         s.gauges.lease_misses.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
@@ -124,7 +128,7 @@ cdef bint execute_read_here(
 
 cdef bint execute_session(
         ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """False: it has to wait for this client's earlier commands."""
+    """Run a session command. Returns False if it has to wait for this client's earlier commands, or for an election."""
     cdef int32_t session = command.session
     cdef bint waits
     if session == SESSION_MULTI or session == SESSION_EXEC or session == SESSION_DISCARD or session == SESSION_WATCH or (
@@ -170,7 +174,7 @@ cdef Admission admit(ClientSide* s, Client* c, const Command* command, const Key
     if wrong and check_request(arguments, count, &c.output) == NULL:
         break_transaction(c)
         if command == NULL:
-            # Browsers can be made to send these to a port of their owner's machine.
+            # A web page can make a browser send HTTP to a local port. As Redis does, close such a connection.
             c.closing = resp_is(arguments[0].bytes, arguments[0].size, b"post") or resp_is(
                 arguments[0].bytes, arguments[0].size, b"host:")
         return REQUEST_REJECTED
@@ -183,6 +187,12 @@ cdef Admission admit(ClientSide* s, Client* c, const Command* command, const Key
         if c.ops:
             return REQUEST_WAITS
         if not refuse_route(s, c, command, arguments, count):
+            refuse_memory(s, c)
+        return REQUEST_REJECTED
+    if s.front.store.share.count and may_send_on(s.front, c) and is_sent_on(s.front, c, command):
+        if c.ops:
+            return REQUEST_WAITS
+        if not send_request_on(s, c, command):
             refuse_memory(s, c)
         return REQUEST_REJECTED
     if c.protocol == 2 and c.subscriptions.size and not command.flags & FLAG_PUBSUB and command.session != SESSION_PING and (

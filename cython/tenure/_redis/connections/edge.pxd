@@ -1,7 +1,7 @@
 """Declares `RedisFrontEnd`, the Python object for a member's Redis server."""
 
 from tenure._host.front_end cimport FrontCalls, FrontEnd, HostContext
-from tenure._redis.connections.types cimport Front
+from tenure._redis.connections.state.types cimport Front
 from tenure._store.machine cimport KeyValueMachine
 
 

@@ -6,25 +6,28 @@ Importing this module fills the table of commands.
 cimport cython
 from libc.stdint cimport uint32_t
 from libc.string cimport memset
+from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_new
-from tenure._host.peers.roster cimport ROSTER_MALFORMED
+from tenure._host.state.roster cimport ROSTER_MALFORMED
 from tenure._net.tls cimport SecureContext
-from tenure._redis.connections.addresses cimport book_claim
 from tenure._redis.connections.front cimport front_calls, front_close, front_free, front_open
-from tenure._redis.connections.types cimport (
+from tenure._redis.connections.routing.cluster cimport MAP_REFUSAL, part_of
+from tenure._redis.connections.state.addresses cimport book_set_own
+from tenure._redis.connections.state.types cimport (
     FRONT_COUNTS, MAX_IO_THREADS, FrontConfig, FrontCounts, front_count, front_count_name, front_counts_add,
 )
+from tenure._store.state.store cimport store_retain
 
 import tenure._redis.commands.every
 import tenure._redis.request
-import tenure._redis.connections.session
+import tenure._redis.connections.local.session
 from tenure._host.python.host_core import CoreError
 
 DEFAULTS = {
     "max_arguments": 1 << 20, "max_argument_bytes": (32 << 20) + (1 << 16), "max_request_bytes": (64 << 20) + (1 << 17),
     "max_clients": 10000, "io_threads": 0, "max_pending": 1024, "max_pending_bytes": 8 << 20, "max_output_bytes": 1 << 20,
-    "max_backlog_bytes": 256 << 20, "time_limit_ns": 5000000000,
+    "max_backlog_bytes": 256 << 20, "time_limit_ns": 5000000000, "stranded_after_ns": 2000000000,
 }
 
 
@@ -42,6 +45,7 @@ cdef int set_limits(FrontConfig* config, dict options) except -1:
     config.max_output_bytes = given["max_output_bytes"]
     config.max_backlog_bytes = given["max_backlog_bytes"]
     config.time_limit_ns = given["time_limit_ns"]
+    config.stranded_after_ns = given["stranded_after_ns"]
     if config.io_threads > MAX_IO_THREADS:
         raise ValueError(f"more than {MAX_IO_THREADS} threads for Redis clients")
     if not (
@@ -56,24 +60,25 @@ cdef class RedisFrontEnd(FrontEnd):
     """Serves Redis clients from `machine`, which the host runs.
 
     Args:
-        listen: (numeric address, port) where it listens.
+        listen: the (numeric address, port) to listen on.
         reached: (host, port) where clients reach it; other members report it to clients that look for the leader. None:
             `listen`.
         password: the password that clients must give; None: no password.
-        name: the cluster's, for clients of Sentinel.
+        name: the cluster's name, for Sentinel clients.
         tls: the server's certificate; None: no TLS.
         share: (group, number of groups, first map) for a member of one of several groups; see `cluster.pxd`.
+        other_groups: the machines of the host's other groups, whose keys INFO counts.
         limits: see `DEFAULTS`.
     """
 
     def __cinit__(self, KeyValueMachine machine not None, *, tuple listen not None, tuple reached=None, bytes password=None,
-                  bytes name=None, SecureContext tls=None, tuple share=None, **limits):
+                  bytes name=None, SecureContext tls=None, tuple share=None, tuple other_groups=(), **limits):
         cdef FrontConfig config
         set_limits(&config, limits)         # raises at once for an invalid limit
         self.machine = machine
         self.options = {
             "listen": listen, "reached": reached or (listen[0], 0), "password": password, "name": name, "tls": tls,
-            "limits": limits, "map": None,
+            "limits": limits, "map": None, "other_groups": other_groups,
         }
         if share is not None:
             machine.store.share.group, machine.store.share.count, self.options["map"] = share
@@ -87,6 +92,7 @@ cdef class RedisFrontEnd(FrontEnd):
         cdef bytes address, told
         cdef bytes password = self.options["password"]
         cdef bytes name = self.options["name"]
+        cdef KeyValueMachine other
         cdef int failure = 0
         if self.front != NULL:
             raise CoreError("machine", 1)
@@ -106,14 +112,18 @@ cdef class RedisFrontEnd(FrontEnd):
         self.front = front_open(&config, context, self.machine.store, &failure)
         if self.front == NULL:
             raise CoreError("network", failure, failure, f"{address.decode()}:{port}")
+        for other in self.options["other_groups"]:      # no client is accepted yet
+            if not self.front.other_stores.push(other.store):
+                raise MemoryError("no memory for the list of the groups")
+            store_retain(other.store)
         if self.options["map"] is not None:
             self.set_map(self.options["map"])
-        self.front.holders += 1             # the host's reference; not shared yet
+        self.front.references += 1          # the host's reference; not shared yet
         front_calls(self.front, calls)
         host, port = self.options["reached"]
         port = port or self.front.port
         told = b"[%b]:%d" % (host, port) if b":" in host else b"%b:%d" % (host, port)
-        if book_claim(&self.front.book, told, len(told)) == ROSTER_MALFORMED:
+        if book_set_own(&self.front.book, told, len(told)) == ROSTER_MALFORMED:
             front_close(self.front)
             front_free(self.front)
             calls.self = NULL
@@ -122,11 +132,16 @@ cdef class RedisFrontEnd(FrontEnd):
 
     @property
     def port(self) -> int | None:
-        """Where clients reach it; None before a host has opened it."""
+        """The port that the server listens on; None before a host has opened it."""
         return None if self.front == NULL else self.front.port
 
+    @property
+    def identity(self) -> int:
+        """With several groups, the random id of this member's cluster; 0: it has joined none yet."""
+        return 0 if self.front == NULL else self.front.orders.identity.load(memory_order_relaxed)   # relaxed: it is polled
+
     def set_obstacle(self, bytes text not None) -> None:
-        """Tell clients by INFO why this member knows no leader, in one line; empty: there is nothing to tell."""
+        """Set the one-line reason that INFO gives for why this member knows no leader. An empty text clears it."""
         if self.front != NULL:
             self.front.orders.set_obstacle(text, len(text))
 
@@ -135,10 +150,12 @@ cdef class RedisFrontEnd(FrontEnd):
         cdef Blob* map = blob_new(encoded, len(encoded))
         if map == NULL:
             raise MemoryError("no memory for the map of the groups")
+        # relaxed: for a moment, a client may get CLUSTERDOWN in place of MOVED
+        self.front.orders.is_replaced.store(part_of(map, MAP_REFUSAL).size != 0, memory_order_relaxed)
         self.front.orders.set_map(map)
 
     def gauges(self) -> dict:
-        """What it counts, by name."""
+        """Return the front end's counters by name, summed over all threads."""
         cdef FrontCounts counts
         cdef dict found = {}
         cdef uint32_t i

@@ -2,8 +2,8 @@
 
     clients (`clients`, by the loop or by threads, `threads`) -> op side (`ops`) -> forwarder, member
 
-A pass serves clients, leaves their writes to the host's forwarder, asks for one ReadIndex for all unconfirmed reads, and, after
-apply, sends what replies there are.
+A pass serves the clients, hands their writes to the host's forwarder, and requests one ReadIndex for all unconfirmed reads.
+After apply, it sends the replies that are ready.
 """
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
@@ -26,28 +26,31 @@ from tenure._net.socket cimport (
 from tenure._net.tcp cimport tcp_resolve
 from tenure._net.tls cimport TlsContext, tls_context_release, tls_context_retain, tls_new
 from tenure._raft.state cimport Raft
-from tenure._redis.connections.addresses cimport (
-    MemberAddress, addresses_equal, addresses_in, addresses_leader, addresses_new, book_data, book_greet, book_release,
-    is_connected,
-)
-from tenure._redis.connections.authentication cimport notice_users
-from tenure._redis.connections.client_directory cimport directory_free, directory_new
 from tenure._redis.connections.clients cimport (
     client_new, set_option, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new, side_on_event,
     side_serve, side_tick, side_wants_ticks, token_of, watch,
 )
-from tenure._redis.connections.monitor_lines cimport monitors_free, monitors_new
-from tenure._redis.connections.ops cimport ops_end, ops_release, ops_submit, ops_tick, ops_waiting, ops_wake_polls
-from tenure._redis.connections.slow_commands cimport slow_commands_free, slow_commands_new
-from tenure._redis.connections.subscribers cimport subscribers_free, subscribers_new, subscribers_news
-from tenure._redis.connections.subscriptions cimport front_listen, hear, learn_subscribers, report_subscribers
+from tenure._redis.connections.diagnostics.monitor_lines cimport monitors_free, monitors_new
+from tenure._redis.connections.diagnostics.slow_commands cimport slow_commands_free, slow_commands_new
+from tenure._redis.connections.local.authentication cimport notice_users
+from tenure._redis.connections.pushes.subscribers cimport subscribers_free, subscribers_new, subscribers_news
+from tenure._redis.connections.pushes.subscriptions cimport front_listen, hear, learn_subscribers, report_subscribers
+from tenure._redis.connections.requests.ops cimport (
+    ops_end, ops_release, ops_submit, ops_tick, ops_turn_away, ops_waiting, ops_wake_polls,
+)
+from tenure._redis.connections.routing.redirection cimport publish_standing, sends_on
+from tenure._redis.connections.state.addresses cimport (
+    MemberAddress, addresses_equal, addresses_in, addresses_leader, addresses_new, book_data, book_greet, book_release,
+    is_connected,
+)
+from tenure._redis.connections.state.client_directory cimport directory_free, directory_new
+from tenure._redis.connections.state.types cimport (
+    LISTENER_SLOT, SLOT_BITS, Client, ClientSide, front_gauges_free, front_gauges_new, front_orders_free, front_orders_new,
+    op_last_reference,
+)
 from tenure._redis.connections.threads cimport (
     threads_admit, threads_answer, threads_close, threads_end, threads_free, threads_have_mail, threads_least_loaded,
     threads_note_news, threads_open, threads_start, threads_take, threads_tell_news, threads_tell_addresses, threads_wake,
-)
-from tenure._redis.connections.types cimport (
-    LISTENER_SLOT, SLOT_BITS, Client, ClientSide, front_gauges_free, front_gauges_new, front_orders_free, front_orders_new,
-    op_last_holder,
 )
 from tenure._redis.random cimport random_below
 from tenure._store.state.store cimport store_listen_no_more, store_release, store_retain, store_time_ms
@@ -65,7 +68,7 @@ cdef uint64_t connected(const Front* f) noexcept nogil:
     cdef uint64_t clients = 0
     cdef uint32_t i
     for i in range(f.sides_count):
-        clients += f.sides[i].gauges.clients.load(memory_order_relaxed)  # relaxed: the loop alone counts up
+        clients += f.sides[i].gauges.clients.load(memory_order_relaxed)  # relaxed: only the loop increments it
     return clients
 
 
@@ -95,7 +98,7 @@ cdef void accept_some(Front* f) noexcept nogil:
             if errno != EAGAIN:
                 pause_accepting(f)                              # out of descriptors or memory
             return
-        descriptor_limit()      # raises the limit, so that clients are not refused for a soft one
+        descriptor_limit()      # raises the soft limit on descriptors, so that it does not refuse clients
         if connected(f) >= f.config.max_clients or takes_reserve(fd, RANK_CLIENT):
             f.gauges.refused.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
             if f.config.tls == NULL:
@@ -184,7 +187,7 @@ cdef Front* front_open(
     f.config = config[0]
     tls_context_retain(config.tls)
     f.listen_fd = -1
-    f.holders = 1
+    f.references = 1
     f.epoll_fd = context.epoll_fd
     f.wakeup = context.wakeup
     f.member = context.member
@@ -217,6 +220,7 @@ cdef Front* front_open(
             and f.directory != NULL and f.config.address != NULL
             and (config.password == NULL or f.password != NULL) and (config.name == NULL or f.cluster_name != NULL)):
         give_names(f)
+        f.orders.identity.store(f.member.raft.group_nonce, memory_order_relaxed)    # relaxed: not shared yet
         failure[0] = make_sides(f)
         if failure[0] == 0:
             failure[0] = listen_on(f)
@@ -247,7 +251,8 @@ cdef void front_close(void* self) noexcept nogil:
 
 cdef void front_free(void* self) noexcept nogil:
     cdef Front* f = <Front*>self
-    if f == NULL or not op_last_holder(&f.holders):
+    cdef size_t i
+    if f == NULL or not op_last_reference(&f.references):
         return
     threads_free(f)
     if f.sides_count:
@@ -261,6 +266,9 @@ cdef void front_free(void* self) noexcept nogil:
     directory_free(f.directory)
     f.news.release()
     store_release(f.store)
+    for i in range(f.other_stores.size):
+        store_release(f.other_stores.data[i])
+    f.other_stores.release()
     book_release(&f.book)
     free(<void*>f.config.address)
     free(f.password)
@@ -341,7 +349,7 @@ cdef void tell_addresses(Front* f) noexcept nogil:
 
 
 cdef bint tell_news(Front* f) noexcept nogil:
-    """True: some must wait for room."""
+    """Deliver this pass's messages, and report changed subscriber counts. Returns True if a thread's queue was full."""
     cdef uint32_t news = subscribers_news(f.subscribers).load(memory_order_acquire)     # acquire: see subscribers_change
     if f.news.size:
         hear(f.sides[0], f.news.data, f.news.size)
@@ -357,6 +365,8 @@ cdef bint front_flush(void* self) noexcept nogil:
     cdef Front* f = <Front*>self
     cdef bint more
     ops_wake_polls(f)
+    if f.store.share.count:
+        publish_standing(f)
     tell_addresses(f)
     notice_users(f.sides[0])
     if f.sides[0].users_version != f.users_told:
@@ -374,6 +384,8 @@ cdef void front_tick(void* self, int64_t monotonic_ns) noexcept nogil:
     if not f.accepting and f.listen_fd >= 0:
         f.accepting = watch(f.epoll_fd, EPOLL_CTL_MOD, f.listen_fd, token_of(f, 0, LISTENER_SLOT), EPOLLIN)
     side_tick(f.sides[0])
+    if f.store.share.count and sends_on(f):
+        ops_turn_away(f)
     ops_tick(f, monotonic_ns)
 
 

@@ -4,20 +4,21 @@
     thread --- the front end's inbox: chains of ops ------>  loop
     loop   --- answers: chains of settled ops ------------>  thread
 
-Each thread owns its clients (sockets, parsers, order of replies, output), an epoll set and a wakeup. It answers by itself
-what `clients.pyx` answers where it was parsed: reads under the lease, commands about the connection. The lease word, the
-applied index and the store are read by any thread; the fence is checked after the request came, once for each read, and
-the store is read after the fence. All else goes to the loop: what a pass has gathered is one chain, one push and, when
-the loop sleeps, one wakeup, and so it is on the way back. An op comes back exactly once, whatever becomes of its client,
-of the leader or of the member; `away` counts those that have not.
+Each thread owns its clients (sockets, parsers, order of replies, output), an epoll set and a wakeup. It answers reads under
+the lease and connection commands by itself. Any thread may read the lease word, the applied index and the store. For each
+read, the thread checks the fence after the request has arrived, and reads the store after the fence.
+
+All other commands go to the loop as ops. The ops of one pass form one chain, which costs one push and, if the loop sleeps,
+one wakeup. They come back in the same way. An op comes back exactly once, whatever happens to its client, the leader or the
+member. `away` counts the ops that are not back yet.
 
 The loop accepts and gives each client to the thread with the fewest. With one listener per thread, the kernel would
 choose by a hash: a few clients might all land on one thread, no thread could enforce the client limit, and a listener
 that closes resets the connections that wait on it.
 
-Shutdown: the loop, with nothing of its own left to wait for, tells the threads to begin nothing more. Each hands over
-what it has gathered and says that it is quiet. When all are, and the inbox is empty, the loop has settled every op there
-is and ends. A thread ends once its ops are back and their replies were given to the kernel. No thread waits for a client.
+Shutdown: once the loop has nothing of its own left to wait for, it tells the threads to begin no more commands. Each thread
+hands over its remaining ops and sets `quiet`. When all threads are quiet and the inbox is empty, the loop has settled every
+op, and ends. A thread ends once its ops are back and their replies were given to the kernel. No thread waits for a client.
 
 A thread takes no lock for a plain read or write, never asks for the GIL, and is joined by the thread that stops the host.
 """
@@ -38,16 +39,16 @@ from tenure._core.wakeup cimport (
     loop_wakeup_arm, loop_wakeup_close, loop_wakeup_disarm, loop_wakeup_drain, loop_wakeup_notify, loop_wakeup_open,
 )
 from tenure._net.socket cimport ENOMEM
-from tenure._redis.connections.authentication cimport notice_users
-from tenure._redis.connections.client_commands cimport visit_side
-from tenure._redis.connections.client_directory cimport directory_has_mail
 from tenure._redis.connections.clients cimport (
     client_drop, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new, side_on_event, side_serve,
     side_tick, side_wants_ticks, watch,
 )
-from tenure._redis.connections.ops cimport op_answered, op_begin, ops_end
-from tenure._redis.connections.subscriptions cimport hear
-from tenure._redis.connections.types cimport (
+from tenure._redis.connections.local.authentication cimport notice_users
+from tenure._redis.connections.local.client_commands cimport visit_side
+from tenure._redis.connections.pushes.subscriptions cimport hear
+from tenure._redis.connections.requests.ops cimport op_answered, op_begin, ops_end
+from tenure._redis.connections.state.client_directory cimport directory_has_mail
+from tenure._redis.connections.state.types cimport (
     Op, OpChain, chain_add, front_inbox_free, front_inbox_new, side_thread_free, side_thread_new,
 )
 from tenure._store.state.store cimport store_time_ms
@@ -62,7 +63,7 @@ cdef enum:
     MAX_EPOLL = 128
     WAKEUP_TOKEN = 0
     TICK_MS = 10                    # while a client has a timer running
-    RETRY_MS = 1                    # while the loop has no room
+    RETRY_MS = 1                    # while the loop's inbox is full
     END_LOOK_US = 200
 
 
@@ -120,7 +121,7 @@ cdef void take_addresses(ClientSide* s) noexcept nogil:
 
 
 cdef void send_outbox(ClientSide* s) noexcept nogil:
-    """Without room the chain stays, and grows."""
+    """Push the chain of ops to the loop's inbox. If the inbox is full, the chain stays in the outbox and keeps growing."""
     if s.outbox.first != NULL and queue_push(&s.front.inbox.queue, s.outbox.first) == PUSHED:
         s.outbox.first = s.outbox.last = NULL
         loop_wakeup_notify(s.front.wakeup)
@@ -147,7 +148,7 @@ cdef int side_sleep_ms(ClientSide* s) noexcept nogil:
 
 
 cdef bint side_pass(ClientSide* s, bint more) noexcept nogil:
-    """True: something is left to do at once."""
+    """Run one pass of an I/O thread. Returns True if more work is ready at once."""
     cdef epoll_event events[MAX_EPOLL]
     cdef int count, i
     if more:
@@ -174,7 +175,7 @@ cdef bint side_pass(ClientSide* s, bint more) noexcept nogil:
     send_outbox(s)
     more = side_flush(s)
     if s.outbox.first != NULL:
-        send_outbox(s)                                    # reads that met a key in doubt when their turn came
+        send_outbox(s)                                    # confirmed reads that met an expired key and go to the leader
     side_tick(s)
     # relaxed, both: statistics
     s.gauges.passes.fetch_add(1, memory_order_relaxed)
@@ -191,7 +192,7 @@ cdef void* thread_body(void* argument) noexcept nogil:
             continue
         # relaxed: this thread alone stores it
         if not s.thread.quiet.load(memory_order_relaxed):
-            # release: the loop that sees it finds in its inbox all that ever came from here
+            # release: once the loop sees `quiet`, it also sees every op that this thread pushed to the inbox
             s.thread.quiet.store(1, memory_order_release)
             loop_wakeup_notify(s.front.wakeup)
         if s.away == 0:
@@ -216,7 +217,7 @@ cdef ClientSide* threads_least_loaded(Front* f) noexcept nogil:
 
 
 cdef void threads_admit(ClientSide* s, Client* client) noexcept nogil:
-    if queue_push(&s.thread.arrivals, client) == PUSHED:  # only the loop pushes, and it has checked for room
+    if queue_push(&s.thread.arrivals, client) == PUSHED:  # cannot fail: only the loop pushes, and it has checked
         loop_wakeup_notify(&s.thread.wakeup)
     else:
         client_drop(s, client)
@@ -259,7 +260,7 @@ cdef bint threads_answer(Front* f) noexcept nogil:
 cdef void threads_tell_addresses(Front* f, Blob* table, bint wake) noexcept nogil:
     cdef uint32_t i
     for i in range(1, f.sides_count):
-        # acq_rel: the thread that takes it sees all of it; a table that was not taken is released
+        # acq_rel: the thread that takes the table sees all of its bytes. An older table that was not taken is released.
         blob_release(f.sides[i].thread.addresses.exchange(blob_retain(table), memory_order_acq_rel))
         if wake:
             loop_wakeup_notify(&f.sides[i].thread.wakeup)
@@ -320,7 +321,7 @@ cdef bint all_quiet(Front* f) noexcept nogil:
 
 cdef void threads_end(Front* f) noexcept nogil:
     cdef bint quiet, left
-    # Including fan-outs in transit, so that none is sent to a thread that has ended.
+    # First hand back all ops, including fan-outs in transit, so that none is sent to a thread that has ended.
     while threads_answer(f):
         usleep(END_LOOK_US)
     tell_all_to_stop(f)
@@ -385,7 +386,7 @@ cdef int threads_start(Front* f) noexcept nogil:
 
 
 cdef void name_of(char* name, uint32_t number) noexcept nogil:
-    """tenure-io-1 and so on."""
+    """Write the thread's name: tenure-io-1, tenure-io-2 and so on."""
     cdef const char* text = b"tenure-io-"
     cdef int size = 0
     while text[size]:

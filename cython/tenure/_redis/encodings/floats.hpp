@@ -9,7 +9,7 @@
 
 namespace tenure {
 
-constexpr int FLOAT_BYTES = 5120;  // the longest number of that format
+constexpr int FLOAT_BYTES = 5120;  // enough for the longest number in this format
 
 inline bool read_float(const char* text, std::size_t size, long double* value) {
     char copy[FLOAT_BYTES];
@@ -22,7 +22,7 @@ inline bool read_float(const char* text, std::size_t size, long double* value) {
     return end == copy + size && !std::isnan(*value) && !(errno == ERANGE && (std::isinf(*value) || *value == 0));
 }
 
-// How many characters the number takes in `into`, which has room for FLOAT_BYTES.
+// Formats `value` into `into`, which must hold FLOAT_BYTES. Returns the length.
 inline int encode_long_double(long double value, char* into) {
     int n = std::snprintf(into, FLOAT_BYTES, "%.17Lf", value);
     while (into[n - 1] == '0') n--;

@@ -10,7 +10,7 @@ cdef struct Point:
     double latitude             # degrees, up to 85.05112878 either way: the limit of the Mercator projection
 
 cdef struct Cell:
-    # Scores from `first` to below `end`.
+    # The scores from `first` up to, but not including, `end`.
     uint64_t first
     uint64_t end
 
@@ -20,7 +20,7 @@ cdef enum:
 cdef bint is_on_the_map(Point point) noexcept nogil
 cdef uint64_t point_score(Point point) noexcept nogil
 cdef Point point_at(uint64_t score) noexcept nogil          # the centre of this score's cell
-cdef void point_geohash(Point point, char* into) noexcept nogil     # 11 letters, of the usual geohash
+cdef void point_geohash(Point point, char* into) noexcept nogil     # writes the 11 characters of the standard geohash
 cdef double distance_between(Point a, Point b) noexcept nogil       # metres
 cdef double latitude_distance(double a, double b) noexcept nogil
 # Finds the cells that cover a box of the given half width and half height in metres. Returns their count.

@@ -32,7 +32,7 @@ cdef uint64_t spread(uint64_t bits) noexcept nogil:
 
 
 cdef uint64_t gathered(uint64_t bits) noexcept nogil:
-    """Every second bit."""
+    """Extract the bits at even positions: the inverse of `spread`."""
     bits &= <uint64_t>0x5555555555555555
     bits = (bits | bits >> 1) & <uint64_t>0x3333333333333333
     bits = (bits | bits >> 2) & <uint64_t>0x0F0F0F0F0F0F0F0F
@@ -72,7 +72,7 @@ cdef void point_geohash(Point point, char* into) noexcept nogil:
     cdef uint32_t i
     for i in range(10):
         into[i] = LETTERS[bits >> (47 - 5 * i) & 31]
-    into[10] = c"0"             # there are 52 bits, for ten letters and a part
+    into[10] = c"0"             # 52 bits fill only ten characters, so the last one is padding
 
 
 # ----------------------------------------------------------------------------------------------------------- distances
@@ -96,7 +96,7 @@ cdef uint32_t cells_around(Point point, double aside, double along, Cell* cells)
     cdef int64_t columns[2]
     cdef int64_t row, column, count
     cdef uint32_t steps = STEPS, found = 0, unused
-    edge = cos(radians(max(fabs(south), fabs(north))))      # a degree is shortest there
+    edge = cos(radians(max(fabs(south), fabs(north))))      # a degree of longitude is shortest there
     ratio = sin(min(aside / (2 * RADIUS), M_PI / 2)) / edge
     east = 180 if ratio >= 1 else min(2 * asin(ratio) * (180 / M_PI) + 1e-6, <double>180)
     while True:

@@ -1,8 +1,8 @@
 """HyperLogLog: estimates the number of distinct elements from 16384 registers of 6 bits, within about 0.8 percent.
 
-A string as Redis has it, so that values move between both:
+The value is a string in Redis's format, so it can be copied to and from Redis:
 
-    "HYLL", encoding u8 (0 dense, 1 sparse), 3 bytes unused, the last count u64 (its highest bit: it does not hold)
+    "HYLL", encoding u8 (0 dense, 1 sparse), 3 bytes unused, the cached count u64 (highest bit set: invalid)
 
     dense      the registers, the lowest bits first
     sparse     runs: 00nnnnnn, n + 1 zeros; 01nnnnnn nnnnnnnn, the same; 1vvvvvnn, n + 1 times v + 1
@@ -30,12 +30,12 @@ cdef inline bint has_count(Key value) noexcept nogil:
     """Whether the cached count is valid. Code that changes a register must invalidate it."""
     return not value.bytes[15] & 0x80
 
-# Raises each register to what the string has. False: it is damaged.
+# Raises each register to at least its value in the HyperLogLog string `value`. Returns False if the string is corrupt.
 cdef bint hyperloglog_merge(uint8_t* registers, Key value) noexcept nogil
 cdef uint64_t hyperloglog_estimate(const uint8_t* registers) noexcept nogil
 # Computes an element's register and the value that it sets there.
 cdef uint32_t register_of(Key thing, uint8_t* rank) noexcept nogil
-# Four of them as the three bytes that they are in the dense form, which begin at SKETCH_HEAD + 3 * group.
+# Packs four registers into their three bytes of the dense encoding. These bytes belong at SKETCH_HEAD + 3 * group.
 cdef void hyperloglog_group(const uint8_t* registers, uint32_t group, char* into) noexcept nogil
-# As a string: sparse while that is short. False: no memory.
+# Encodes the registers as a string: sparse if that is short enough, otherwise dense. Returns False without memory.
 cdef bint hyperloglog_write(const uint8_t* registers, Vec[char]* into) noexcept nogil

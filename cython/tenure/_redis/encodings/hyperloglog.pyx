@@ -11,7 +11,7 @@ cdef extern from *:
 cdef enum:
     INDEX_BITS = 14
     MAX_RANK = 64 - INDEX_BITS + 1
-    SPARSE_BYTES = 3000         # longer ones are dense
+    SPARSE_BYTES = 3000         # a longer value uses the dense encoding
     SPARSE_RANK = 32
 
 cdef uint64_t SEED = 0xADC83B19
@@ -27,7 +27,7 @@ cdef bint is_sketch(Key value) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- hashing
 
 cdef uint64_t hashed(Key thing) noexcept nogil:
-    """MurmurHash2, the one of 64 bits for 64-bit machines (A. Appleby)."""
+    """MurmurHash64A, the variant of MurmurHash2 for 64-bit machines (A. Appleby)."""
     cdef uint64_t factor = <uint64_t>0xC6A4A7935BD1E995, word, hash_ = SEED ^ thing.size * factor
     cdef const char* at = thing.bytes
     cdef uint32_t left = thing.size
@@ -145,7 +145,7 @@ cdef void write_head(Vec[char]* into, bint dense) noexcept nogil:
     memset(head, 0, sizeof(head))
     memcpy(head, b"HYLL", 4)
     head[4] = 0 if dense else 1
-    head[15] = <char>0x80       # no count is kept
+    head[15] = <char>0x80       # marks the cached count as invalid
     into.size = 0
     into.put(head, sizeof(head))
 
@@ -166,7 +166,7 @@ cdef void write_dense(const uint8_t* registers, Vec[char]* into) noexcept nogil:
 
 
 cdef bint write_sparse(const uint8_t* registers, Vec[char]* into) noexcept nogil:
-    """False: it would be too long, or a register is too high."""
+    """Write the sparse encoding. Returns False if it would be too long, or if a register exceeds SPARSE_RANK."""
     cdef uint32_t i = 0, count, most
     cdef uint8_t rank
     write_head(into, False)

@@ -11,16 +11,16 @@ from tenure._redis.encodings.rdb cimport Reading, Writing
 from tenure._store.tree.node cimport Key
 
 cdef struct ListpackItem:
-    Key bytes                   # null: it is the number
+    Key bytes                   # null if the element is an integer
     int64_t number
-    char text[24]               # ... as text
+    char text[24]               # the integer as text, filled in by `listpack_bytes`
 
 cdef void listpack_begin(Reading* r, Key bytes) noexcept nogil
-cdef bint listpack_next(Reading* r, ListpackItem* item) noexcept nogil  # False at the end, or if it is damaged
+cdef bint listpack_next(Reading* r, ListpackItem* item) noexcept nogil  # False at the end, or if the listpack is damaged
 cdef int64_t listpack_number(Reading* r) noexcept nogil                 # the next element, which must be a number
-cdef Key listpack_bytes(ListpackItem* item) noexcept nogil              # valid while the item stays where it is
+cdef Key listpack_bytes(ListpackItem* item) noexcept nogil              # valid until the item is moved
 
-# Writing: elements first, then `listpack_end` puts the head in front.
+# To write a listpack, put its elements first. `listpack_end` then inserts the header before them.
 cdef void listpack_put(Writing* w, Key bytes) noexcept nogil
 cdef void listpack_put_number(Writing* w, int64_t number) noexcept nogil
-cdef void listpack_end(Writing* w, uint32_t count) noexcept nogil   # all of `w` is the listpack
+cdef void listpack_end(Writing* w, uint32_t count) noexcept nogil   # `w` must hold only this listpack's elements

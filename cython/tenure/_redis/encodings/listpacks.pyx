@@ -96,7 +96,7 @@ def elements_of(bytes listpack not None) -> list[bytes]:
 # ------------------------------------------------------------------------------------------------------------- writing
 
 cdef void write_size(Writing* w, uint64_t size) noexcept nogil:
-    """7 bits a byte, the highest first; all but the first are marked."""
+    """Write an element's trailing size: 7 bits a byte, highest first. Every byte but the first has its top bit set."""
     cdef uint32_t left = size_bytes(size)
     cdef uint8_t bytes[5]
     cdef uint32_t i

@@ -1,13 +1,14 @@
-"""Positions: the keys that order a list's elements. There is always one before, after, and between any two.
+"""Positions: the keys that order a list's elements. A position exists before, after and between any others.
 
     position = a whole number, encoded so that bytes order as numbers do, and then any bytes that make it lie between
     two others
 
-    number 0: 80.  n > 0: 80 + how many bytes it takes, then these, the highest first.  n < 0: 7F + 1 - that many, then
-    those of n - 1 inverted
+    number 0: 80.  n > 0: 80 + the byte count of n, then n in big-endian.  n < 0: 80 - the byte count of -n, then
+    -n in big-endian with its bits inverted
 
 A list that grows at its ends has positions of 1 to 5 bytes. Inserting a million times before or after one element makes
-them a few bytes longer. Always inserting between the last two adds a bit each time, until the neighbours are renumbered.
+the positions a few bytes longer. Always inserting between the two newest elements adds a bit each time, until the
+neighbours are renumbered.
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -24,8 +25,9 @@ cdef inline Key position_key(Position* p) noexcept nogil:
     key.size = p.size
     return key
 
-# The position whose whole number is `step` after that of `key` (empty: 0).
+# Computes the position whose whole number is that of `key` plus `step`. An empty `key` counts as 0.
 cdef void position_step(Key key, int64_t step, Position* into) noexcept nogil
 cdef void position_copy(Key key, Position* into) noexcept nogil
-# Finds a position between `low` and `high`. False: it would be too long, and the list must be renumbered.
+# Finds a position between `low` and `high`. Returns False if the position would be too long; the list must then be
+# renumbered.
 cdef bint position_between(Key low, Key high, Position* into) noexcept nogil

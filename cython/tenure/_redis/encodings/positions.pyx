@@ -40,7 +40,7 @@ cdef inline uint8_t byte_at(Key key, uint32_t at) noexcept nogil:
 
 
 cdef bint begin_with(Key key, uint32_t size, Position* into) noexcept nogil:
-    """Copy the first bytes of `key`, padded with zeros. False: no further byte would fit."""
+    """Copy the first `size` bytes of `key`, padded with zeros. Returns False if no further byte would fit."""
     cdef uint32_t i
     into.size = min(size, <uint32_t>sizeof(into.bytes))
     for i in range(into.size):
@@ -60,7 +60,11 @@ cdef bint with_last_byte(Key key, uint32_t at, uint32_t byte, Position* into) no
 
 
 cdef uint32_t counter_end(Key key, uint32_t at, uint8_t filler) noexcept nogil:
-    """After n fillers comes a counter of n + 1 bytes. So a position grows with the logarithm of the insertions."""
+    """The offset after the counter at `at`.
+
+    A run of n filler bytes is followed by a counter of n + 1 bytes. So a position's length grows with the logarithm of the
+    number of insertions.
+    """
     cdef uint32_t count = 0
     while at + count < key.size and byte_at(key, at + count) == filler:
         count += 1
@@ -78,7 +82,7 @@ cdef bint count_up(Key low, uint32_t kept, Position* into) noexcept nogil:
 
 
 cdef bint count_down(Key high, uint32_t kept, Position* into) noexcept nogil:
-    """A position between the first `kept` bytes of `high` and all of it."""
+    """A position below `high`, and above the prefix that consists of its first `kept` bytes."""
     cdef uint32_t at = counter_end(high, kept, 0) - 1
     if byte_at(high, kept) > 1:
         return with_last_byte(high, kept, byte_at(high, kept) // 2, into)
@@ -92,7 +96,7 @@ cdef bint count_down(Key high, uint32_t kept, Position* into) noexcept nogil:
 
 
 cdef bint position_between(Key low, Key high, Position* into) noexcept nogil:
-    """No part that is added ends in a zero byte, so there is always a position after `low`."""
+    """An added suffix never ends in a zero byte, so a position between `low` and `high` always exists."""
     cdef uint32_t number_size = 1 + <uint32_t>abs(<int>byte_at(low, 0) - ZERO), at = 0
     if number_of(low) + 1 < number_of(high):
         position_step(low, 1, into)

@@ -3,7 +3,7 @@
     length     00nnnnnn; 01nnnnnn n8; 80 n32; 81 n64, the highest byte first
     string     length, bytes; or C0 n8, C1 n16, C2 n32: the number, as text; or C3, packed length, length, packed (LZF)
 
-A reader stops at the end of what it was given, whatever the bytes are, and says `bad`.
+A reader never reads past the end of its input. On malformed input, it sets `bad`.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
@@ -17,7 +17,7 @@ cdef enum Value:
     VALUE_LIST = 1
     VALUE_SET = 2
     VALUE_HASH = 4
-    VALUE_SCORES = 5            # of 8 bytes
+    VALUE_SCORES = 5            # a sorted set with binary scores of 8 bytes
     VALUE_INTEGERS = 11
     VALUE_STREAM = 15
     VALUE_HASH_PACKED = 16
@@ -42,9 +42,9 @@ cdef struct Reading:
     const uint8_t* at
     const uint8_t* end
     bint bad
-    Vec[char*] unpacked         # strings that are not in the input as they are
+    Vec[char*] unpacked         # allocated copies of strings that were compressed or stored as integers
     uint64_t most               # the size limit of one string
-    uint64_t too_large          # the size of a string that exceeded it; `bad` is set
+    uint64_t too_large          # the size of a string that exceeded `most`; `bad` is then set
 
 cdef struct Writing:
     Vec[char] bytes
@@ -63,5 +63,6 @@ cdef void write_string(Writing* w, Key bytes) noexcept nogil
 
 cdef uint64_t checksum(const char* bytes, uint64_t size) noexcept nogil
 
-# The version of a payload; -1 if its checksum is wrong. Any version is read: new ones add types and keep the old ones.
+# Returns the RDB version of a payload, or -1 if its checksum is wrong. Every version is accepted, because new versions add
+# types and keep the old ones.
 cdef int payload_version(Key payload) noexcept nogil

@@ -12,7 +12,7 @@ cdef Key NOTHING
 NOTHING.bytes = b""
 NOTHING.size = 0
 
-cdef uint64_t remainders[256]               # CRC-64 of Jones, the lowest bit first
+cdef uint64_t remainders[256]               # the table of CRC-64/Jones, lowest bit first
 
 
 cdef void fill_remainders() noexcept nogil:
@@ -111,7 +111,10 @@ cdef char* allocate(Reading* r, uint64_t size) noexcept nogil:
 
 
 cdef bint unpack(const uint8_t* at, const uint8_t* end, char* into, uint64_t size) noexcept nogil:
-    """LZF: runs of bytes as they are, and copies of what came before. False: it does not come to that size."""
+    """Decompress LZF, which consists of literal runs and back references.
+
+    Returns False if the input is damaged or does not yield exactly `size` bytes.
+    """
     cdef uint64_t done = 0, count, back
     cdef uint8_t code
     while at < end:
@@ -215,7 +218,7 @@ cdef void write_string(Writing* w, Key bytes) noexcept nogil:
 # ---------------------------------------------------------------------------------------------------------- for Python
 
 def crc64(bytes data not None, uint64_t previous=0) -> int:
-    """The checksum of RDB, continued from that of the preceding bytes."""
+    """The RDB checksum of `data`. `previous` is the checksum of the preceding bytes."""
     return continue_checksum(previous, data, len(data))
 
 
@@ -223,7 +226,7 @@ def decompress(bytes data not None, uint64_t size) -> bytes:
     """The `size` bytes that LZF compressed to `data`. Raises ValueError if it is damaged."""
     cdef const uint8_t* begin = data
     cdef bytearray result
-    if size <= 88 * <uint64_t>len(data):       # three bytes stand for 264 at most
+    if size <= 88 * <uint64_t>len(data):       # three compressed bytes yield at most 264
         result = bytearray(size)
         if unpack(begin, begin + len(data), result, size):
             return bytes(result)

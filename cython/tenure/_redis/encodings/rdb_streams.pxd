@@ -1,12 +1,13 @@
-"""Streams in dumps: nodes of entries, each a listpack, then the head, groups, what is pending, and consumers.
+"""A stream in a dump: nodes of entries, the stream's metadata, then the groups with their pending entries and consumers.
 
-    node       its first id, then a listpack: entries, deleted ones, fields that many entries have, these, 0
-    entry      flags (1 deleted, 2 has the node's fields), ms and sequence less the node's, fields and values, its elements
+    node       master id, then a listpack: entry count, deleted count, master field count, master fields, 0, entries
+    entry      flags (1 deleted, 2 has the master fields), id minus the master id, fields and values, element count
 """
 
 from tenure._redis.encodings.rdb cimport Reading, Value, Writing
 from tenure._redis.encodings.stream_records cimport Stream
 
 cdef void stream_write(Writing* w, const Stream* s) noexcept nogil
-# With `applies`, stores it in a free key; otherwise only validates it. False: there is no room.
+# With `applies`, stores the stream under its key, which must not exist. Otherwise only validates the dump. Returns False if
+# the store is full.
 cdef bint stream_read(Reading* r, Stream* s, Value kind, bint applies) noexcept nogil

@@ -44,7 +44,7 @@ cdef void write_id(Writing* w, Id id) noexcept nogil:
 
 
 cdef uint32_t write_entry(Writing* node, Id first, const Element* element) noexcept nogil:
-    """How many elements it took."""
+    """Append a stream entry to a node. Returns the number of listpack elements written."""
     cdef Id id = id_in(element)
     cdef uint64_t count, _i
     cdef Reader fields
@@ -190,10 +190,10 @@ cdef bint read_entry(
     if count < 0 or not take_items(node, own, <uint64_t>count):
         node.bad = True
         return True
-    listpack_number(node)       # for reading backwards
+    listpack_number(node)       # the entry's element count, which serves only to read backwards
     if node.bad or flags & DELETED or not applies:
         return True
-    for i in range(own.size):   # from here on the items stay where they are
+    for i in range(own.size):   # `own` no longer grows, so pointers into its items stay valid
         if (same and not fields.push(listpack_bytes(&shared.data[i]))) or not fields.push(listpack_bytes(&own.data[i])):
             s.call.full = True
             return False
@@ -236,7 +236,7 @@ cdef struct Delivery:
 
 
 cdef Delivery* delivery_of(const Vec[Delivery]* all, Id id) noexcept nogil:
-    """They are in order."""
+    """Find the pending entry with this id, or return null. `all` is sorted by id."""
     cdef size_t low = 0, high = all.size, middle
     while low < high:
         middle = (low + high) // 2
@@ -256,7 +256,7 @@ cdef bint read_consumer(
     consumer.number = group.consumers
     consumer.seen_ms = time_of_date(s.call, <int64_t>read_little(r, 8))
     if kind >= VALUE_STREAM_3:
-        read_little(r, 8)       # when it was last given something
+        read_little(r, 8)       # the consumer's active time, which is not stored
     group.consumers += 1
     count = read_length(r)
     if applies and not consumer_put(s, group, name, &consumer):
@@ -337,7 +337,7 @@ cdef bint stream_read(Reading* r, Stream* s, Value kind, bint applies) noexcept 
     s.head.added = read_length(r)
     s.head.last = read_id(r)
     if kind != VALUE_STREAM:
-        read_id(r)              # the first entry's
+        read_id(r)              # the first entry's id
         s.head.deleted = read_id(r)
         s.head.added = read_length(r)
     if applies and entry_at_end(s, True, &top) and id_compare(id_in(&top), s.head.last) > 0:

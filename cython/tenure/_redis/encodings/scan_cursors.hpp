@@ -1,5 +1,5 @@
-// The keys at which this process's scans continue, by cursor. A scan that finds an entry in use skips the cache. So no
-// thread waits, and a child that was forked in between merely loses that entry.
+// A per-process cache from scan cursors to the keys at which the scans continue. A scan that finds a slot in use skips
+// the cache. So no thread waits, and a child that was forked while a slot was in use merely loses that slot.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -7,7 +7,7 @@
 
 namespace tenure {
 
-constexpr std::size_t REMEMBERED_BYTES = 488;  // of a key: longer ones are not kept
+constexpr std::size_t REMEMBERED_BYTES = 488;  // longer keys are not cached
 
 struct RememberedCursor {
     std::atomic<bool> in_use;
@@ -33,7 +33,7 @@ inline void cursor_remember(std::uint64_t name, const char* bytes, std::uint32_t
     slot->in_use.store(false, std::memory_order_release);
 }
 
-// False: it is not known (any more).
+// Copies the cursor's key to `into`. Returns false if the key is not in the cache, or its slot is in use.
 inline bool cursor_recall(std::uint64_t name, char* into, std::uint32_t* size) noexcept {
     RememberedCursor* slot = cursor_enter(name);
     if (slot == nullptr) return false;

@@ -1,13 +1,13 @@
 """Scan cursors: the numbers that tell a scan at which key to continue.
 
-Redis promises that a full scan returns whatever was there all the time. A tree is ordered by keys of any length and a
-client gives back 63 bits, so the number names the key that comes next, by
+Redis promises that a full scan returns every key that existed throughout the scan. A tree is ordered by keys of any
+length, but a cursor has only 63 bits. So a cursor identifies the next key by its digest and its rank:
 
-    digest u39, rank u24 (the lowest bits of how many keys were before it)
+    digest u39, rank u24 (the lowest bits of the number of keys before that key)
 
-This process remembers the key of each number that it gave out lately, which works even if the key has been deleted. On
-another member, or later, the key is looked for around its rank. If it is nowhere there, the scan starts again: it
-returns things twice, as Redis allows, and leaves nothing out.
+A process caches the keys of the cursors that it issued recently. A cached cursor works even if its key has been deleted.
+On another member, or after the cache has dropped the cursor, the scan searches for the key around its rank. If the search
+fails, the scan starts again: it returns some keys twice, as Redis allows, and omits none.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -16,7 +16,7 @@ from tenure._store.tree.node cimport Key
 from tenure._store.tree.tree cimport Cursor
 
 cdef uint64_t scan_cursor(const char* base, uint32_t root, Key key) noexcept nogil
-# Seeks to the cursor's key, but not before `begin`. Cursor 0, or one that cannot be found, seeks to the first key from
-# `begin` on. `shape`: what a key in this tree is (`node.pxd`).
+# Seeks to the key of the scan cursor `name`, but not before `begin`. Cursor 0, or one that cannot be found, seeks to the
+# first key from `begin` on. `shape` is the layout of this tree's keys (`node.pxd`).
 cdef void scan_seek(
     Cursor* cursor, const char* base, uint32_t root, uint32_t shape, uint64_t name, Key begin) noexcept nogil

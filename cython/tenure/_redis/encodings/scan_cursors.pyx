@@ -19,7 +19,7 @@ cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
 
 cdef enum:
     RANK_BITS = 24
-    LOOKED_AT = 10000           # keys on each side of the rank
+    LOOKED_AT = 10000           # how many keys are searched on each side of the rank
 
 
 cdef inline uint64_t digest_part(Key key) noexcept nogil:
@@ -72,7 +72,7 @@ cdef bint find_cursor(Cursor* cursor, const char* base, uint32_t root, uint32_t 
     while count and rank < count + LOOKED_AT:
         if search_around(cursor, base, root, shape, name, min(rank, count - 1)):
             return True
-        rank += 1 << RANK_BITS      # the number has only the lowest bits
+        rank += 1 << RANK_BITS      # the cursor holds only the lowest bits of the rank
     return False
 
 
@@ -84,5 +84,5 @@ cdef void scan_seek(
 
 
 def forget_cursors() -> None:
-    """As if another member had given out every number so far."""
+    """Empty the cursor cache, as if another member had issued every cursor so far."""
     cursors_forget()

@@ -2,7 +2,7 @@
 
     element    the score (8 bytes that order like numbers: the sign bit flipped, negative numbers inverted), member
 
-There is one zero and no NaN.
+Negative zero is stored as zero, and a score is never NaN.
 """
 
 from libc.stdint cimport uint64_t
@@ -28,17 +28,17 @@ cdef inline Key member_of(const Element* element) noexcept nogil:
 
 
 cdef double score_of(const Element* element) noexcept nogil
-# A number that orders as scores do; `into`: the 8 bytes of one.
+# `score_order` returns an integer that sorts as the scores do. `encode_order` writes that integer as 8 bytes.
 cdef uint64_t score_order(double score) noexcept nogil
 cdef void encode_order(uint64_t order, char* into) noexcept nogil
 
-# Puts a member into the sorted set of a key. False: there is no room.
+# Puts a member into the sorted set at `key`. Returns False if the store is full.
 cdef bint put_scored(Call* c, Key key, Key member, double score) noexcept nogil
-# By score, then member.
+# Sorts by score, then by member.
 cdef void sort_scored(Vec[Scored]* found) noexcept nogil
 # Replaces the key with a sorted set of these members, which may point into its old value. An empty set deletes it.
 # Replies with the count.
 cdef void store_scored(Call* c, Key key, const Vec[Scored]* found) noexcept nogil
-# Members in an array, with their scores if asked for: in RESP3 each pair is an array of its own.
+# Reply with an array of members, and with their scores if `scores` is set. In RESP3, each pair is a nested array.
 cdef void reply_scored_header(Call* c, uint64_t count, bint scores) noexcept nogil
 cdef void reply_scored(Call* c, Key member, double score, bint scores) noexcept nogil

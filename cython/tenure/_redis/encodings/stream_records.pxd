@@ -1,15 +1,15 @@
 """The layout of a stream in the store: one collection, whose elements are records of several kinds.
 
-    00                                  the head: the last id, the highest that was deleted, how many were ever added
+    00                                  the head: the last id, the highest deleted id, the number of entries ever added
     01 id                               an entry: its fields and their values
-    02 name                             a consumer group: up to where it has read
+    02 name                             a consumer group: its last delivered id
     03 group name                       a consumer: its number, and when it was last seen
-    04 group consumer                   ... and its name by its number
-    05 group id                         an entry that was delivered to a group and not acknowledged: to whom, when, how often
-    06 group consumer id                the same by consumer; no value
+    04 group consumer                   a consumer's name, by its number
+    05 group id                         a pending (unacknowledged) entry: its consumer, delivery time and delivery count
+    06 group consumer id                the index of pending entries by consumer; no value
 
-An id is two numbers of 8 bytes. Groups and consumers have numbers of 4 bytes, which are never given out again: so what is
-pending takes little room. All numbers are big-endian, so the records of each kind are sorted.
+An id is two numbers of 8 bytes. Groups and consumers have numbers of 4 bytes, which are never reused. So the record of
+a pending entry is small. All numbers are big-endian, so the records of each kind are sorted.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -31,18 +31,18 @@ cdef struct Id:
     uint64_t ms
     uint64_t sequence
 
-# The next four structs are stored as they are, without padding.
+# The next four structs are stored byte for byte, and have no padding.
 cdef struct StreamHead:
     Id last
     Id deleted                  # the highest id that XDEL removed
-    uint64_t added              # entries, ever
-    uint64_t groups             # ever
+    uint64_t added              # the number of entries ever added
+    uint64_t groups             # the number of consumer groups ever created
 
 cdef struct Group:
-    Id last                     # delivered
-    int64_t read                # entries up to there, as far as that is known; else -1
+    Id last                     # the last delivered id
+    int64_t read                # entries-read: the number of entries up to `last`; -1 if unknown
     uint32_t number
-    uint32_t consumers          # ever
+    uint32_t consumers          # the number of consumers ever created
 
 cdef struct Consumer:
     int64_t seen_ms
@@ -56,7 +56,7 @@ cdef struct Pending:
 cdef struct Stream:
     Call* call
     Key key
-    Item* item                  # null: there is none
+    Item* item                  # null if the stream does not exist
     StreamHead head
 
 cdef struct RecordKey:
@@ -75,12 +75,12 @@ cdef inline bint id_is_zero(Id id) noexcept nogil:
     return id.ms == 0 and id.sequence == 0
 
 cdef Id id_of(uint64_t ms, uint64_t sequence) noexcept nogil
-cdef bint id_step(Id* id, bint back) noexcept nogil             # False: there is none beyond
+cdef bint id_step(Id* id, bint back) noexcept nogil             # moves to the next or previous id; False if there is none
 cdef void reply_id(Call* c, Id id) noexcept nogil
-# `sequence` is used if the text has none.
+# Parses `ms-sequence` or `ms`. `sequence` is the default for the second form.
 cdef bint parse_id(Key text, uint64_t sequence, Id* id) noexcept nogil
-cdef bint take_id(Call* c, Key text, Id* id) noexcept nogil     # False: it is invalid, and the reply says so
-# An end of a range: `-`, `+`, `(` before an id that is not part of it.
+cdef bint take_id(Call* c, Key text, Id* id) noexcept nogil     # replies with an error and returns False if the id is invalid
+# Parses a bound of a range: `-`, `+`, an id, or `(` and an id for an exclusive bound.
 cdef bint take_bound(Call* c, Key text, bint begins, Id* id) noexcept nogil
 
 # ---- keys of records
@@ -93,13 +93,13 @@ cdef RecordKey consumer_key(Kind kind, uint64_t group, uint64_t consumer) noexce
 cdef RecordKey pending_key(uint64_t group, Id id) noexcept nogil
 cdef RecordKey held_key(uint64_t group, uint64_t consumer, Id id) noexcept nogil
 cdef Id id_in(const Element* element) noexcept nogil            # the id at the end of a key
-cdef Key name_in(const Element* element) noexcept nogil         # of a group or a consumer
+cdef Key name_in(const Element* element) noexcept nogil         # the name in the key of a group's or a consumer's record
 
 # ---- reading
 
-# False: the key holds something else, and the reply says so.
+# Looks up the stream. If the key has another type, replies WRONGTYPE and returns False.
 cdef bint stream_open(Stream* s, Call* c, Key key) noexcept nogil
-# The same, counted as a hit or a miss in a command that writes, too.
+# Like `stream_open`, but a write command counts the hit or miss too.
 cdef bint stream_read(Stream* s, Call* c, Key key) noexcept nogil
 cdef bint record_find(const Stream* s, const RecordKey* key, Element* element) noexcept nogil
 cdef uint64_t records_below(const Stream* s, const RecordKey* key) noexcept nogil
@@ -115,13 +115,13 @@ cdef bint group_find(const Stream* s, Key name, Group* group) noexcept nogil
 cdef bint consumer_find(const Stream* s, const Group* group, Key name, Consumer* consumer) noexcept nogil
 cdef bint pending_find(const Stream* s, uint64_t group, Id id, Pending* pending) noexcept nogil
 
-# ---- changing. False: there is no room.
+# ---- changes. These return False if the store is full.
 
 cdef bint record_put(Stream* s, const RecordKey* key, const void* value, uint32_t size) noexcept nogil
 cdef bint record_drop(Stream* s, const RecordKey* key) noexcept nogil
-# The first `count` records with this prefix. There must be that many.
+# Removes the first `count` records with this prefix. There must be at least that many.
 cdef bint records_drop(Stream* s, const RecordKey* prefix, uint64_t count) noexcept nogil
-# Creates the stream if necessary.
+# Stores `s.head`, and creates the stream if necessary.
 cdef bint head_put(Stream* s) noexcept nogil
 cdef bint entry_put(Stream* s, Id id, const Key* fields, uint32_t count) noexcept nogil
 cdef bint group_put(Stream* s, Key name, const Group* group) noexcept nogil
@@ -131,7 +131,7 @@ cdef bint consumer_drop(Stream* s, const Group* group, Key name) noexcept nogil
 # Marks the named consumer as seen now, and creates it if necessary.
 cdef bint consumer_seen(Stream* s, Key group_name, Group* group, Key name, Consumer* consumer) noexcept nogil
 cdef bint pending_put(Stream* s, uint64_t group, Id id, const Pending* pending) noexcept nogil
-cdef bint pending_drop(Stream* s, uint64_t group, Id id) noexcept nogil                 # False also when it is not there
+cdef bint pending_drop(Stream* s, uint64_t group, Id id) noexcept nogil                 # also False if the entry is not pending
 
 # ---- replies
 

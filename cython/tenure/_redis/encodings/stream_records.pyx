@@ -186,7 +186,7 @@ cdef uint64_t records_below(const Stream* s, const RecordKey* key) noexcept nogi
 cdef uint64_t records_count(const Stream* s, const RecordKey* prefix) noexcept nogil:
     cdef RecordKey behind = prefix[0]
     cdef uint32_t i = behind.size
-    while i:                    # the next prefix of that length: the first byte never is 0xFF
+    while i:                    # increment the prefix; its first byte is never 0xFF, so this cannot overflow
         i -= 1
         behind.bytes[i] += 1
         if behind.bytes[i] != 0:
@@ -232,7 +232,7 @@ cdef bint entry_at_end(const Stream* s, bint last, Element* element) noexcept no
     return record_at(&w, &prefix, element)
 
 
-# ------------------------------------------------------------------------------------------------------ by their names
+# ---------------------------------------------------------------------------------------------------- records by name
 
 cdef bint named_key(Vec[char]* bytes, RecordKey prefix, Key name, Key* key) noexcept nogil:
     memset(bytes, 0, sizeof(Vec[char]))

@@ -1,11 +1,11 @@
 """The Lua C API, loaded at run time from a third-party library.
 
-lupa's extension module for LuaJIT has the whole C interface of Lua 5.1 and exports it, so nothing of Lua is built or
-shipped here. The file is opened once, while this module is imported; without it `lua.newstate` is null, and
-`lua_missing` says what to install. Any thread may call, each with a state of its own.
+lupa's extension module for LuaJIT exports the whole C API of Lua 5.1, so tenure neither builds nor ships Lua. The library is
+opened once, when this module is imported. Without the library, `lua.newstate` is null and `lua_missing` says what to install.
+Any thread may call the API, each with its own Lua state.
 
-An error of Lua unwinds the stack like an exception: callers of these functions must hold nothing that needs freeing,
-and must run inside a protected call or a coroutine.
+A Lua error unwinds the C stack like an exception. So callers of these functions must hold nothing that needs freeing, and
+must run inside a protected call or a coroutine.
 """
 
 from libc.stdint cimport int64_t
@@ -15,7 +15,7 @@ ctypedef void State             # lua_State
 cdef enum:
     LUA_REGISTRY = -10000       # pseudo-indexes
     LUA_GLOBALS = -10002
-    LUA_UPVALUES = -10002       # minus the number of the value, from 1
+    LUA_UPVALUES = -10002       # upvalue n, counted from 1, is at LUA_UPVALUES - n
     LUA_COUNT_HOOK = 8
 
 cdef enum LuaStatus:
@@ -121,7 +121,7 @@ cdef struct Lua:
 
 cdef Lua lua
 
-cdef const char* lua_missing() noexcept nogil           # an error for clients; null: scripts can run
+cdef const char* lua_missing() noexcept nogil           # the error for clients if LuaJIT is missing, or null
 
 cdef inline void pop(State* L, int count) noexcept nogil:
     lua.settop(L, -count - 1)

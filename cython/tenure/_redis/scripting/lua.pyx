@@ -23,12 +23,12 @@ cdef int take(void* library, const char* name, void** into) except -1:
 
 
 def scripts_lacking() -> str | None:
-    """What is missing for scripts to run, or None."""
+    """Return a message that says what to install so that scripts can run, or None if they can run."""
     return None if missing == NULL else (<bytes>missing).decode().removeprefix("ERR Scripts ")
 
 
 def library_path() -> str | None:
-    """The file of lupa that has LuaJIT 2.1 in it; lupa itself is not imported."""
+    """Return the path of lupa's LuaJIT 2.1 extension module, or None. Does not import lupa."""
     found = importlib.util.find_spec("lupa")
     if found is None:
         return None
@@ -117,4 +117,4 @@ if _path is not None:
     try:
         open_library(_path)
     except ImportError:
-        pass    # a lupa without it, or for another interpreter: scripts say what is missing
+        pass    # this lupa lacks the API or is built for another Python; scripts fail with the `missing` error

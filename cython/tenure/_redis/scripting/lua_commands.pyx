@@ -1,9 +1,9 @@
 """Implements `redis.call` and the other functions of the `redis` table for Lua scripts.
 
-`redis.call` makes a nested call on the script's state. Lua's strings serve as arguments without a copy, and the reply
-becomes a Lua value at once. Commands are cached by the address of their name, which Lua interns.
+`redis.call` runs the command as a nested call, on the same data as the script. Lua strings serve as arguments without a copy,
+and the reply becomes a Lua value at once. Commands are cached by the address of their name, which Lua interns.
 
-What only a connection can answer is refused, except for the few things that scripts do ask: their database, the time.
+Commands that need a connection are refused, except TIME, SELECT, ECHO and PING.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uintptr_t
@@ -34,18 +34,18 @@ from tenure._store.tree.codec cimport put_bytes, put_number
 from tenure._store.tree.node cimport OWN_DATABASE, Key
 
 cdef enum:
-    NUMBER_BYTES = 32           # of a number that is passed as an argument
-    MAX_NAME = 1024            # of a function
+    NUMBER_BYTES = 32           # buffer size for a Lua number that is passed as an argument
+    MAX_NAME = 1024            # bytes of a function's name
 
 
-# ------------------------------------------------------------------------------------------------------------- endings
+# -------------------------------------------------------------------------------------------------------------- errors
 
 cdef int raise_error(State* L, const char* text) noexcept nogil:
     push_error(L, text, strlen(text))
     return lua.error(L)
 
 
-# ------------------------------------------------------------------------------------------- what connections know of
+# ------------------------------------------------------------------------------------------------ connection commands
 
 cdef void reply_time(Call* c) noexcept nogil:
     cdef char text[32]
@@ -59,7 +59,7 @@ cdef void reply_time(Call* c) noexcept nogil:
 
 
 cdef void reply_select(Call* c) noexcept nogil:
-    """For the rest of the script."""
+    """Run SELECT, which changes the database only for the rest of the script."""
     cdef int64_t database
     if not parse_integer(c.arguments[1], &database):
         reply_error(c, b"ERR value is not an integer or out of range")
@@ -91,7 +91,7 @@ cdef bint reply_connection_command(Call* c) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------------- calls
 
 cdef const char* take_arguments(State* L, Interpreter* i, int count) noexcept nogil:
-    """Null, or what is wrong with them."""
+    """Convert the values on the Lua stack into `i.arguments`. Returns an error, or null."""
     cdef int at, type
     cdef size_t size
     cdef double value
@@ -119,8 +119,9 @@ cdef const char* take_arguments(State* L, Interpreter* i, int count) noexcept no
 
 
 cdef const Command* find_command(State* L, Interpreter* i, int count) noexcept nogil:
-    """Cache commands by the address of their name, and keep those strings alive. Commands with subcommands are not
-    cached, because the second word selects the row.
+    """Look up the command in `i.arguments`, through a cache keyed by the address of the name.
+
+    The cache keeps its Lua strings alive. Subcommands are not cached, because the second argument selects them.
     """
     cdef const char* text = i.arguments.data[0].bytes
     cdef uint32_t slot = <uint32_t>((<uintptr_t>text >> 4) ^ (<uintptr_t>text >> 11)) % KEPT_NAMES
@@ -141,7 +142,7 @@ cdef const Command* find_command(State* L, Interpreter* i, int count) noexcept n
 
 
 cdef const char* refusal(Interpreter* i, const Command* command, uint32_t count) noexcept nogil:
-    """Why a script may not do this; null: it may."""
+    """Return the error if the script may not run this command, or null."""
     if command == NULL or (command.run == NULL and count > 1 and not command.flags & (FLAG_NO_SCRIPT | FLAG_SESSION)):
         return b"ERR Unknown Redis command called from script"
     if not arity_fits(command, count):
@@ -232,7 +233,7 @@ cdef int command_from(State* L, bint raises) noexcept nogil:
     if c.undecided:
         return leave(L, i, OUTCOME_UNDECIDED)
     if c.full and (c.store.head.too_large <= WHOLE_WRITE or command.flags & FLAG_MANY):
-        return leave(L, i, OUTCOME_FULL)        # some of it may be changed already
+        return leave(L, i, OUTCOME_FULL)        # the command may have made some of its changes already
     if c.full:
         i.reply.clear()
         reply_store_full(c)
@@ -277,7 +278,7 @@ cdef int error_reply(State* L) noexcept nogil:
     if memchr(text, c" ", size) != NULL:
         push_error(L, text, size)
         return 1
-    lua.createtable(L, 0, 1)    # without a name of its own
+    lua.createtable(L, 0, 1)    # the text has no error code, so add ERR
     lua.pushlstring(L, b"ERR ", 4)
     lua.pushlstring(L, text, size)
     lua.concat(L, 2)
@@ -396,7 +397,7 @@ cdef bint is_plain_name(const char* text, size_t size) noexcept nogil:
 
 
 cdef struct Registered:
-    # Stack positions; 0: not given.
+    # The arguments of `redis.register_function`. The first three are Lua stack indexes, or 0 if not given.
     int name
     int callback
     int description
@@ -404,7 +405,7 @@ cdef struct Registered:
 
 
 cdef const char* take_flags(State* L, Registered* f) noexcept nogil:
-    """Of the table on top."""
+    """Read the flag names in the table on top of the stack into `f.flags`. Returns an error, or null."""
     cdef int at = 1
     cdef const char* text
     cdef size_t size
@@ -426,7 +427,7 @@ cdef const char* take_flags(State* L, Registered* f) noexcept nogil:
 
 
 cdef const char* take_named(State* L, Registered* f) noexcept nogil:
-    """From a table of named arguments; what is taken stays on the stack."""
+    """Read the table of named arguments, and leave their values on the stack. Returns an error, or null."""
     cdef const char* name
     if lua.type(L, 1) != LUA_TABLE:
         return (b"ERR calling redis.register_function with a single argument is only applicable to Lua table"
@@ -493,7 +494,11 @@ cdef Key string_at(State* L, int at) noexcept nogil:
 
 
 cdef int register_function(State* L) noexcept nogil:
-    """Register a function: in the loading library's table by its lower-case name, and in `functions` for the state."""
+    """Implement `redis.register_function`.
+
+    Stores the callback in the library's table under its lower-case name. If `i.functions` is set, also appends the function's
+    name, description and flags there.
+    """
     cdef Interpreter* i = interpreter_of(L)
     cdef Registered f
     cdef const char* wrong

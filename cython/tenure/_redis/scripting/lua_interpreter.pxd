@@ -1,11 +1,11 @@
-"""An interpreter: one state of Lua with what surrounds it, and the script that it carries out.
+"""The Interpreter struct: one Lua state, its compiled scripts, and the script that it is running.
 
-It belongs to one thread, or to a call that is paused, and to one script at a time. Scripts are compiled once and kept by
-their text and by its SHA1; `lua_sandbox.pyx` makes interpreters and keeps spare ones, `script_runs.pyx` runs scripts in
-them.
+An interpreter belongs to one thread or to one paused call, and runs one script at a time. Scripts are compiled once, and
+cached by their text and by their SHA1. `lua_sandbox.pyx` creates interpreters and keeps spare ones. `script_runs.pyx` runs
+scripts in them.
 
     call        the command that a client sent: EVAL, FCALL
-    inner       the command that the script asks for now: `redis.call`
+    inner       the command that the script is running through `redis.call`
 """
 
 from libc.stdint cimport int32_t, int64_t, uint16_t, uint32_t, uint64_t, uintptr_t
@@ -17,10 +17,10 @@ from tenure._redis.users.users cimport User
 from tenure._store.tree.node cimport Key
 
 cdef enum:
-    SHA_BYTES = 40              # as text
+    SHA_BYTES = 40              # a SHA1 in hexadecimal
     KEPT_SCRIPTS = 500
-    SLOTS = 2048                # of the hash tables that find scripts
-    KEPT_NAMES = 64             # of commands
+    SLOTS = 2048                # size of the hash tables `by_text` and `by_sha`
+    KEPT_NAMES = 64             # size of the cache of command names
     MAX_STACK = 256 << 10      # the part of the thread's stack that nested calls between C and Lua may use
     MAX_HELD_NS = 125000000    # the limit for a script that cannot pause: in MULTI, or inside a library function
 
@@ -30,24 +30,24 @@ cdef enum ScriptFlags:
     SCRIPT_ALLOW_STALE = 1 << 2
     SCRIPT_NO_CLUSTER = 1 << 3
     SCRIPT_CROSS_SLOT = 1 << 4
-    SCRIPT_DECLARED = 1 << 5    # it declared its flags; Redis is stricter with such scripts
+    SCRIPT_DECLARED = 1 << 5    # the script declared its flags; Redis is stricter with such scripts
 
 cdef struct Script:
     char sha[SHA_BYTES]
-    bint is_library             # of functions; else a script for EVAL
+    bint is_library             # a library of functions, not a script for EVAL
     uint32_t flags
-    int32_t reference           # of its function, or of its functions' table, in the state
-    bint writes                 # it has written before, so it is not tried as a read
+    int32_t reference           # registry reference to the compiled script, or to a library's table of functions
+    bint writes                 # the script has written before, so it is not tried as a read
     uint64_t known              # digest of the group's own database when the script was last found there
     char* text
     uint32_t text_size
 
 cdef enum Outcome:
     OUTCOME_OPEN = 0
-    OUTCOME_UNDECIDED = 1       # of a read: it must run again as an atomic write
-    OUTCOME_FULL = 2            # the store has no room for what it asked for
-    OUTCOME_LATE = 3            # it ran for longer than it may
-    OUTCOME_GIVEN_UP = 4        # its caller has given up
+    OUTCOME_UNDECIDED = 1       # the script ran as a read, and must run again as an atomic write
+    OUTCOME_FULL = 2            # the store has no space for the script's writes
+    OUTCOME_LATE = 3            # the script exceeded its time limit
+    OUTCOME_GIVEN_UP = 4        # the script was killed, or its caller gave up
 
 cdef struct Name:
     const char* text            # an interned string that the state keeps alive, identified by its address
@@ -57,21 +57,21 @@ cdef struct Interpreter:
     State* main
     State* thread               # the coroutine that scripts run in
     int32_t thread_reference
-    int32_t run_reference       # values of the state; see lua_sandbox.pyx
-    int32_t names_reference     # what scripts see as globals, behind their guard
-    int32_t globals_reference   # ... the guard
-    int32_t library_reference   # the same for libraries, which see little while they are loaded
-    int32_t loading_reference   # ... the function that switches that restriction
+    int32_t run_reference       # this and the references below are in the Lua registry; see lua_sandbox.pyx
+    int32_t names_reference     # the table that holds the globals of scripts
+    int32_t globals_reference   # the read-only proxy through which scripts see that table
+    int32_t library_reference   # the globals of libraries, which are restricted during FUNCTION LOAD
+    int32_t loading_reference   # the function that turns that restriction on and off
     int32_t kept_names_reference
-    Allocate allocate           # the state's own allocator, which is asked within limits
+    Allocate allocate           # Lua's original allocator, which the sandbox calls within its memory limit
     void* allocate_data
     uint64_t used_bytes
     Hook hook
     uint64_t paced_bytes        # the hook runs often enough for blocks of this size (lua_limits.pxd)
-    bint hurried                # ... but now at the next instruction
-    Interpreter* next           # spare ones
+    bint hurried                # the hook is set to run at the next instruction
+    Interpreter* next           # the next in the list of spare interpreters
     Vec[Script] scripts
-    uint16_t by_text[SLOTS]     # 0, or its index in `scripts` plus one
+    uint16_t by_text[SLOTS]     # each slot is an index into `scripts` plus one, or 0 if empty
     uint16_t by_sha[SLOTS]
     Name names[KEPT_NAMES]
     # Settings of cjson, which last as long as a script
@@ -82,42 +82,42 @@ cdef struct Interpreter:
     int32_t json_sparse_ratio
     int32_t json_sparse_safe
     bint json_sparse_convert
-    int32_t json_invalid        # 0: refused; 1: as they are; 2: null
+    int32_t json_invalid        # how NaN and infinity are encoded: 0 raises an error, 1 writes them, 2 writes null
     bint json_decode_invalid
 
-    # ---- the script at hand
+    # ---- the running script
     Call* call
     Call inner
-    Vec[Key] arguments          # of `inner`
-    Vec[char] numbers           # ... those that were numbers
+    Vec[Key] arguments          # the arguments of `inner`
+    Vec[char] numbers           # the text of the arguments that were Lua numbers
     Vec[char] reply
     Vec[char] text              # scratch
-    int32_t function            # reference of what is called, or of the table in which it has `function_name`
-    Key function_name           # in lower case, until it has begun; none for EVAL
-    Vec[char] name              # for errors
-    uint32_t keys_at            # in the call's arguments
+    int32_t function            # registry reference to the script, or to the library table that holds `function_name`
+    Key function_name           # in lower case; valid only until the function starts; empty for EVAL
+    Vec[char] name              # the script's name in error messages
+    uint32_t keys_at            # the index of the first key in the call's arguments
     uint32_t keys_count
-    uint32_t script             # its place in `scripts`
+    uint32_t script             # index into `scripts`
     bint has_keys               # KEYS and ARGV are global
     bint read_only
-    bint restricted             # ... to what `user` may do
+    bint restricted             # the script may do only what `user` is permitted to do
     User user
     bint allow_full
-    bint was_full               # when it began
+    bint was_full               # the store was full when the script began
     bint wrote
     bint failed                 # `text` is the error
     Outcome outcome
     bint pausing                # the coroutine was suspended because the host needs its thread
-    bint stopping               # ... or errors are raised until it can be suspended
-    bint killed                 # it was killed while paused
+    bint stopping               # the script must end but cannot yield, so the hook raises errors until it can
+    bint killed                 # SCRIPT KILL or FUNCTION KILL arrived while the script was paused
     int64_t began_ns
     int64_t slice_end_ns
-    int64_t held_from_ns        # in the thread's CPU time: see `is_held`; 0: not yet
-    uintptr_t stack_at          # of the thread, where Lua was entered; see `descend`
+    int64_t held_from_ns        # the thread's CPU time when `is_held` began to count, or 0
+    uintptr_t stack_at          # the C stack address at which Lua was entered; see `descend`
     uint32_t steps              # work done by long-running functions since the last clock check
-    # ---- the library that is loaded
+    #  the library that is being loaded
     bint loading
-    Vec[char]* functions        # what it registers
+    Vec[char]* functions        # receives the functions that the library registers; may be null
 
 
 cdef inline void note_stack(Interpreter* i) noexcept nogil:

@@ -1,14 +1,14 @@
 """Implements the `cjson` library for Lua scripts.
 
-What is written goes through the interpreter's scratch, which has the same limit as the state's memory; nesting is
-limited in both directions. A table is an array when its keys are positive whole numbers that leave not too many holes.
+Output is built in the interpreter's scratch buffer, up to MAX_TEXT bytes. Both encoding and decoding limit the depth of
+nesting. A table is encoded as an array if all its keys are positive integers and it is not too sparse.
 """
 
 from libc.math cimport floor, isinf, isnan
 from libc.stdint cimport int32_t, int64_t, uint32_t
 from libc.stdio cimport snprintf
 from libc.stdlib cimport strtod
-from libc.string cimport memcmp, strlen
+from libc.string cimport strcmp, strlen
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport encode_integer
@@ -60,7 +60,7 @@ cdef const char* type_name(int type) noexcept nogil:
 
 
 cdef void put_string(State* L, Interpreter* i) noexcept nogil:
-    """Of the string on top."""
+    """Encode the string on top of the stack."""
     cdef size_t size, at, clean = 0
     cdef const char* text = lua.tolstring(L, -1, &size)
     cdef char escape[8]
@@ -105,7 +105,7 @@ cdef void put_number(State* L, Interpreter* i, int at) noexcept nogil:
 
 
 cdef int array_length(State* L, Interpreter* i) noexcept nogil:
-    """Of the table on top; -1: it is an object."""
+    """Return the array length of the table on top of the stack, or -1 if it must be encoded as an object."""
     cdef double key, most = 0
     cdef int count = 0
     lua.pushnil(L)
@@ -163,7 +163,7 @@ cdef void put_object(State* L, Interpreter* i, int depth) noexcept nogil:
 
 
 cdef void put_value(State* L, Interpreter* i, int depth) noexcept nogil:
-    """Of the value on top, which stays."""
+    """Encode the value on top of the stack, without popping it."""
     cdef int type = lua.type(L, -1), count
     look_up(L, i, 1)
     if type == LUA_STRING:
@@ -220,7 +220,7 @@ cdef struct Parse:
     const char* end             # points at a zero byte
     Token token
     const char* token_at
-    const char* wrong           # of TOKEN_ERROR
+    const char* wrong           # the error message, if the token is TOKEN_ERROR
     double number
     bint value
     int depth
@@ -252,7 +252,7 @@ cdef int hexadecimal(const char* text) noexcept nogil:
 
 
 cdef uint32_t put_letter(char* into, uint32_t code) noexcept nogil:
-    """In UTF-8."""
+    """Encode a code point as UTF-8. Returns the number of bytes."""
     if code < 0x80:
         into[0] = <char>code
         return 1
@@ -291,7 +291,7 @@ cdef bint read_unicode(Parse* p, char* into, uint32_t* size) noexcept nogil:
 
 
 cdef void read_string(Parse* p) noexcept nogil:
-    """Into the scratch, which `decode` has reserved."""
+    """Decode a JSON string into the scratch buffer, whose capacity `decode` has reserved."""
     cdef Vec[char]* out = &p.interpreter.text
     cdef char encoded[4]
     cdef const char* plain
@@ -347,7 +347,7 @@ cdef void read_string(Parse* p) noexcept nogil:
 
 
 cdef bint is_unusual_number(const char* at) noexcept nogil:
-    """What strtod reads and JSON does not: infinity, not a number, hexadecimal, leading zeros."""
+    """Whether a number starts here that strtod accepts but JSON forbids: +1, inf, nan, hexadecimal, leading zeros."""
     if at[0] == c"+":
         return True
     if at[0] == c"-":
@@ -392,7 +392,7 @@ cdef void read_token(Parse* p) noexcept nogil:
             fail(p, b"invalid number")
         else:
             read_number(p)
-    elif letter == 0:           # also one inside of the text, as with Redis
+    elif letter == 0:           # a zero byte inside the text also ends it, as in Redis
         p.token = TOKEN_END
     elif memcmp_word(p.at, b"true") or memcmp_word(p.at, b"false"):
         p.token = TOKEN_BOOLEAN
@@ -423,7 +423,7 @@ cdef void read_token(Parse* p) noexcept nogil:
 
 
 cdef inline bint memcmp_word(const char* at, const char* word) noexcept nogil:
-    """A text ends with a zero byte, where the comparison ends too."""
+    """Whether the text at `at` starts with `word`. The text's terminating zero stops the comparison."""
     while word[0] and at[0] == word[0]:
         at += 1
         word += 1
@@ -591,7 +591,7 @@ cdef int encode_invalid_numbers(State* L) noexcept nogil:
     cdef const char* word
     if given(L, 1) and lua.type(L, 1) == LUA_STRING:
         word = lua.tolstring(L, 1, NULL)
-        if memcmp(word, b"null", 5) != 0:
+        if strcmp(word, b"null") != 0:
             return lua.argument_error(L, 1, b"invalid option")
         i.json_invalid = 2
         i.json_changed = True

@@ -12,9 +12,9 @@ from tenure._redis.scripting.lua_interpreter cimport Interpreter, Outcome
 
 # Sets the hook for the state's largest block of memory. Call it again when a block exceeds `paced_bytes`.
 cdef void pace_hook(Interpreter* i, uint64_t largest_bytes) noexcept nogil
-# After a call that may be slow: has the hook run at the next instruction if the script has held its thread for long.
+# Call this after a call that may be slow. If the script is far past its time slice, the hook runs at the next instruction.
 cdef void check_soon_if_late(Interpreter* i) noexcept nogil
-# Aborts the script from a C function that Lua called, which must return this result. Scripts cannot catch it.
+# Aborts the script from a C function that Lua called. That function must return the result. Scripts cannot catch the abort.
 cdef int leave(State* L, Interpreter* i, Outcome outcome) noexcept nogil
 # For long-running functions that cannot be suspended: counts `steps`, and raises a Lua error when the time is up.
 cdef void look_up(State* L, Interpreter* i, uint32_t steps) noexcept nogil

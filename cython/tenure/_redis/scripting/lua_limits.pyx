@@ -10,7 +10,7 @@ from tenure._redis.scripting.lua_interpreter cimport MAX_HELD_NS, MAX_STACK, OUT
 cdef enum:
     LOOK_STEPS = 4096
     HOOK_INSTRUCTIONS = 10000   # between two clock checks: about 50 us
-    SMALL_BYTES = 256 << 10     # of a string or a table; with one that is twice as large, the hook runs twice as often
+    SMALL_BYTES = 256 << 10     # the hook runs twice as often for each doubling of a string or table beyond this size
 
 
 cdef void pace_hook(Interpreter* i, uint64_t largest_bytes) noexcept nogil:
@@ -31,7 +31,10 @@ cdef void check_soon_if_late(Interpreter* i) noexcept nogil:
 
 
 cdef int leave(State* L, Interpreter* i, Outcome outcome) noexcept nogil:
-    """Inside a callback from a library function, only an error can leave the script. So retry at every instruction."""
+    """Abort the script by yielding.
+
+    A callback from a library function cannot yield. There, raise an error instead, and try again at every instruction.
+    """
     if i.outcome == OUTCOME_OPEN:
         i.outcome = outcome
     if lua.isyieldable(L):
@@ -48,8 +51,10 @@ cdef int stop(State* L, Interpreter* i) noexcept nogil:
 
 
 cdef bint is_held(Interpreter* i, int64_t now_ns) noexcept nogil:
-    """On a busy machine, time also passes while the thread is not running. Once the limit seems exceeded, count only
-    the thread's CPU time.
+    """Whether the script has overrun its time slice by too much.
+
+    On a busy machine, time also passes while the thread is not running. So once the limit seems exceeded, only the thread's
+    CPU time counts.
     """
     cdef timespec own
     cdef int64_t own_ns
@@ -84,5 +89,5 @@ cdef void look_up(State* L, Interpreter* i, uint32_t steps) noexcept nogil:
 
 cdef void descend(State* L, const Interpreter* i) noexcept nogil:
     cdef char here
-    if i.stack_at - <uintptr_t>&here > MAX_STACK:      # it grows downwards
+    if i.stack_at - <uintptr_t>&here > MAX_STACK:      # the stack grows downwards
         lua.raise_(L, b"stack overflow")

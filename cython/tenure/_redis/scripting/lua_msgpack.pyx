@@ -1,7 +1,7 @@
 """Implements the `cmsgpack` library for Lua scripts.
 
 A whole number is written as an integer. A table whose keys are exactly 1 to n is an array, also when it is empty.
-Tables nested more than 16 deep are written as nil. Bytes and text are the same here: strings.
+Tables nested more than 16 deep are written as nil. All Lua strings are written with MessagePack's str type.
 """
 
 from libc.math cimport isinf, isnan
@@ -15,7 +15,7 @@ from tenure._redis.scripting.lua_limits cimport look_up
 cdef enum:
     MAX_BYTES = 64 << 20
     MAX_NESTING = 16
-    MAX_DEPTH = 1000           # of what is read
+    MAX_DEPTH = 1000           # maximum nesting when unpacking
 
 
 # ------------------------------------------------------------------------------------------------------------ writing
@@ -262,7 +262,10 @@ cdef void push_value(State* L, Packed* p) noexcept nogil:
 
 
 cdef int unpack_some(State* L, int limit, int offset, bint everything) noexcept nogil:
-    """`everything`: without the place where it stopped."""
+    """Unpack up to `limit` values from `offset`, and return the next offset before them.
+
+    With `everything`, unpack all values and return no offset.
+    """
     cdef Packed p
     cdef size_t size
     cdef const char* bytes

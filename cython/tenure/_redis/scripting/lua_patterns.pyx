@@ -1,11 +1,11 @@
 """A matcher for Lua 5.1's patterns that obeys a script's time limit.
 
-    item       one byte: a letter, `.`, `%a`, `[set]`; then maybe `*`, `+`, `-` or `?`
-    (...)      captures what is between; `()` captures the position
-    %1         what was captured, again        %b()   a balanced piece        %f[set]   where a set begins
-    ^ $        the beginning (of the pattern alone), the end
+    item       one byte: a literal, `.`, `%a` or `[set]`; optionally followed by `*`, `+`, `-` or `?`
+    (...)      a capture; `()` captures the position
+    %1         a back reference        %b()   a balanced match        %f[set]   a frontier
+    ^ $        anchors; `^` is special only at the start of the pattern, and `$` only at its end
 
-An item with a repetition is tried with the most bytes first (`-`: with the fewest), and the rest of the pattern behind it.
+A repeated item takes the longest match first (`-`: the shortest), and backtracks until the rest of the pattern matches.
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -35,8 +35,8 @@ cdef extern from "<string.h>" nogil:
 cdef enum:
     MAX_CAPTURES = 32
     MAX_DEPTH = 200            # of the matcher's recursion
-    MAX_BYTES = 64 << 20       # of what gsub makes
-    OPEN = -1                   # sizes of captures
+    MAX_BYTES = 64 << 20       # maximum size of gsub's result
+    OPEN = -1                   # special values of `Capture.size`
     POSITION_CAPTURE = -2
 
 cdef struct Capture:
@@ -46,7 +46,7 @@ cdef struct Capture:
 cdef struct Match:
     State* state
     Interpreter* interpreter
-    const char* begin           # of the text
+    const char* begin           # the start of the subject string
     const char* end
     const char* pattern_end
     int depth
@@ -302,7 +302,7 @@ cdef const char* match_here(Match* m, const char* s, const char* p) noexcept nog
 # ------------------------------------------------------------------------------------------------------------- captures
 
 cdef void push_capture(Match* m, int i, const char* s, const char* e) noexcept nogil:
-    """The whole match where nothing is captured."""
+    """Push capture `i`. If the pattern has no captures, capture 0 is the whole match, from `s` to `e`."""
     if i >= m.count:
         if i != 0:
             lua.raise_(m.state, b"invalid capture index")
@@ -316,7 +316,7 @@ cdef void push_capture(Match* m, int i, const char* s, const char* e) noexcept n
 
 
 cdef int push_captures(Match* m, const char* s, const char* e, bint whole) noexcept nogil:
-    """`whole`: the match itself where nothing is captured."""
+    """Push all captures and return their number. If there are none and `whole` is set, push the whole match."""
     cdef int count = 1 if m.count == 0 and whole else m.count, i
     if not lua.checkstack(m.state, count + 2):
         lua.raise_(m.state, b"stack overflow (too many captures)")
@@ -412,7 +412,7 @@ cdef int match(State* L) noexcept nogil:
 
 
 cdef int next_match(State* L) noexcept nogil:
-    """Upvalues: text, pattern, next position."""
+    """The iterator that gmatch returns. Its upvalues are the text, the pattern and the next position."""
     cdef size_t size, pattern_size
     cdef const char* text = lua.tolstring(L, LUA_UPVALUES - 1, &size)
     cdef const char* p = lua.tolstring(L, LUA_UPVALUES - 2, &pattern_size)
@@ -544,7 +544,7 @@ cdef int substitute(State* L) noexcept nogil:
 
 
 cdef int keep_part(Match* m, int parts) noexcept nogil:
-    """Moves the scratch into the table at 4."""
+    """Move the scratch buffer's contents into the table at stack index 4. Returns the new number of parts."""
     if m.interpreter.text.size == 0:
         return parts
     lua.pushlstring(m.state, m.interpreter.text.data, m.interpreter.text.size)

@@ -9,8 +9,9 @@ cdef enum:
 
 # Pushes the value of one complete RESP2 or RESP3 reply.
 cdef void push_reply(State* L, const char* reply, size_t size) noexcept nogil
-# {err = text}
+# Pushes the table {err = text}.
 cdef void push_error(State* L, const char* text, size_t size) noexcept nogil
 cdef void push_reply_names(State* L) noexcept nogil
-# Replies with the value on top, and pops it. `protocol`: what the script chose with setresp.
+# Replies with the value on top of the stack, and pops it. `protocol` is the version that the script chose with
+# `redis.setresp`.
 cdef void reply_value(State* L, Call* c, int protocol, int depth) noexcept nogil

@@ -52,7 +52,7 @@ cdef void push_line(State* L, Reply* r) noexcept nogil:
 
 
 cdef void push_named(State* L, const char* name) noexcept nogil:
-    """The value on top becomes a table that has it under a name."""
+    """Replace the value on top of the stack with the table {name = value}."""
     lua.createtable(L, 0, 1)
     lua.insert(L, -2)
     lua.setfield(L, -2, name)
@@ -163,21 +163,21 @@ cdef void push_reply_names(State* L) noexcept nogil:
 
 
 cdef inline int field(State* L, int name) noexcept nogil:
-    """Pushes what the table on top has under a name; its type."""
+    """Push the field `name` of the table on top of the stack. Returns the field's type."""
     lua.pushvalue(L, LUA_UPVALUES - name)
     lua.rawget(L, -2)
     return lua.type(L, -1)
 
 
 cdef int64_t whole(double value) noexcept nogil:
-    """Truncate a number as the processors that Redis runs on do."""
+    """Truncate a number to an integer. NaN and values out of range give INT64_MIN, as in Redis on x86-64."""
     if isnan(value) or value >= 9223372036854775808.0 or value < -9223372036854775808.0:
         return INT64_MIN
     return <int64_t>value
 
 
 cdef void reply_line(State* L, Call* c, const char* sign) noexcept nogil:
-    """Of the string on top, on one line, up to the first zero byte."""
+    """Reply with the string on top of the stack, up to its first zero byte. Line breaks become spaces."""
     cdef size_t size, i, begin
     cdef const char* text = lua.tolstring(L, -1, &size)
     size = strlen(text)
@@ -199,7 +199,7 @@ cdef void reply_error_of(State* L, Call* c) noexcept nogil:
 
 
 cdef bint reply_verbatim(State* L, Call* c) noexcept nogil:
-    """The table on top has a format and a string. False: it has not."""
+    """Reply with the table on top of the stack as a verbatim string. Returns False if it lacks `format` or `string`."""
     cdef const char* text
     cdef const char* format
     cdef size_t size
@@ -207,7 +207,7 @@ cdef bint reply_verbatim(State* L, Call* c) noexcept nogil:
     lua.pushstring(L, b"format")
     lua.rawget(L, -2)
     format = lua.tolstring(L, -1, NULL) if lua.type(L, -1) == LUA_STRING else NULL
-    pop(L, 1)                   # the table keeps it
+    pop(L, 1)                   # the table keeps the string alive
     if format == NULL or field(L, NAME_STRING) != LUA_STRING:
         pop(L, 1 if format != NULL else 0)
         return False
@@ -215,7 +215,8 @@ cdef bint reply_verbatim(State* L, Call* c) noexcept nogil:
     if c.protocol != 3:
         c.lost = c.lost or not emit_bulk(c.reply, text, size)
     else:
-        snprintf(head, sizeof(head), b"=%zu\r\n%-3.3s:", size + 4, format)      # the size counts three letters
+        # the size includes the three-letter format and the colon
+        snprintf(head, sizeof(head), b"=%zu\r\n%-3.3s:", size + 4, format)
         c.lost = c.lost or not (
             emit_raw(c.reply, head, strlen(head)) and emit_raw(c.reply, text, size) and emit_raw(c.reply, b"\r\n", 2))
     pop(L, 1)
@@ -223,12 +224,15 @@ cdef bint reply_verbatim(State* L, Call* c) noexcept nogil:
 
 
 cdef void count_moved(State* L, Call* c, size_t begin) noexcept nogil:
-    """A head that is put in front afterwards moves all that follows, once for each level of nesting."""
+    """Count the bytes from `begin` on as work towards the time limit.
+
+    Inserting a header in front of the elements moves all of them, once for each level of nesting.
+    """
     look_up(L, interpreter_of(L), <uint32_t>((c.reply.size - begin) >> 10))
 
 
 cdef void reply_pairs(State* L, Call* c, int protocol, int depth, bint values) noexcept nogil:
-    """Of the table on top."""
+    """Reply with the table on top of the stack: as a map if `values` is set, and otherwise as the set of its keys."""
     cdef size_t begin = c.reply.size
     cdef uint64_t count = 0
     lua.pushnil(L)

@@ -5,5 +5,6 @@ redis.call(...)`). So such calls are put in parentheses, which makes them ordina
 from tenure._core.vec cimport Vec
 from tenure._store.tree.node cimport Key
 
-# False: nothing needs parentheses (or no memory), and `out` is undefined. Line numbers do not change.
+# Writes the rewritten script to `out`, with the same line numbers. Returns False, and leaves `out` undefined, if nothing
+# needs parentheses or memory runs out.
 cdef bint keep_returns(Key text, Vec[char]* out) noexcept nogil

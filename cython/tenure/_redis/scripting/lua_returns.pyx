@@ -1,8 +1,8 @@
 """Puts parentheses around tail calls in a script, so that errors keep their line numbers.
 
-Parentheses cut what a call returns to one value. Only a script's first result is used. Inside its functions, they are
-added only to calls that return one value: those of `redis` and `cjson`, `error`, and names that the script itself gives
-to `redis.call` and uses for nothing else. The text is known to be one that Lua understands.
+Parentheses truncate a call's results to one value. That is harmless at the top level, because only a script's first result is
+used. Inside functions, parentheses are added only to calls that return one value: functions of `redis` and `cjson`, `error`,
+and local aliases of `redis.call` that the script only ever calls. The script must already be known to compile.
 """
 
 from libc.stdint cimport uint32_t
@@ -13,7 +13,7 @@ from tenure._core.vec cimport Vec
 
 cdef enum:
     MAX_NAMES = 8
-    MAX_LEVELS = 200           # of blocks and brackets, as with Lua itself
+    MAX_LEVELS = 200           # maximum nesting of blocks and brackets, as in Lua itself
 
 cdef struct Token:
     # A token; empty at the end of the text. A string literal is one token.
@@ -21,9 +21,9 @@ cdef struct Token:
     size_t size
 
 cdef struct Return:
-    const char* at              # what it returns
+    const char* at              # the start of the returned expression
     uint32_t level
-    bint several                # it returns several values
+    bint several                # the statement returns several values
 
 
 cdef inline bint is_letter(char c_) noexcept nogil:
@@ -106,7 +106,10 @@ cdef inline bint same(Token a, Token b) noexcept nogil:
 
 
 cdef uint32_t find_names(const char* at, const char* end, Token* names) noexcept nogil:
-    """Those of `local name = redis.call`, where a name is used for nothing but calls."""
+    """Find the aliases declared as `local name = redis.call` (or `pcall`), and return their number.
+
+    An alias that is used for anything but a call gets the size 0.
+    """
     cdef Token t = token_at(at, end), name, next_
     cdef uint32_t count = 0, i
     while t.size:
@@ -132,7 +135,7 @@ cdef uint32_t find_names(const char* at, const char* end, Token* names) noexcept
 
 
 cdef bint returns_one(Token name, const char* end, const Token* names, uint32_t count) noexcept nogil:
-    """Whether a call of a function that is known begins there."""
+    """Whether `name` starts a call of a function that is known to return one value."""
     cdef Token next_ = token_behind(name, end)
     cdef uint32_t i
     if is_(name, b"redis") or is_(name, b"cjson"):
@@ -152,7 +155,7 @@ cdef bint ends_statement(Token t) noexcept nogil:
 
 
 cdef int step_of(Token t, bint* is_function) noexcept nogil:
-    """Into a block or bracket, or out of one."""
+    """Return 1 if the token opens a block or bracket, -1 if it closes one, and otherwise 0."""
     is_function[0] = is_(t, b"function")
     if is_function[0] or is_(t, b"(") or is_(t, b"{") or is_(t, b"[") or is_(t, b"do") or is_(t, b"if") or is_(t, b"repeat"):
         return 1

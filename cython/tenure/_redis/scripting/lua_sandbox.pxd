@@ -17,6 +17,6 @@ cdef bint renew_thread(Interpreter* i) noexcept nogil
 # A script's index in `scripts`, by its lower-case SHA1 or by its text; -1 if it is not there.
 cdef int find_script(Interpreter* i, Key sha, bint is_library) noexcept nogil
 cdef int find_text(Interpreter* i, Key text) noexcept nogil
-# Compiles `text` from `body` on; -1: it cannot, and `i.text` says why. A library is run, too: its functions
-# are put into `i.functions`, if that is not null.
+# Compiles `text` from the offset `body` on, and returns the script's index. On failure, returns -1 with the error in
+# `i.text`. A library is also run, and its functions are listed in `i.functions` if that is not null.
 cdef int add_script(Interpreter* i, Key sha, Key text, uint32_t body, uint32_t flags, bint is_library) noexcept nogil

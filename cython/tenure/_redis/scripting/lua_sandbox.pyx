@@ -1,10 +1,10 @@
 """The Lua sandbox: what scripts can access, and how much memory they may use.
 
-All clients' scripts take turns in one interpreter, so nothing that they can reach may be changed. Each table that Redis
-protects is exposed through an empty read-only proxy. `PRELUDE` replaces the functions that could bypass that or load
-bytecode. It also replaces the coroutine functions, so that a pause for the host does not look like a yield.
+The scripts of all clients share interpreters, so a script must not be able to change anything that it can reach. Each table
+that Redis protects is exposed through an empty read-only proxy. `PRELUDE` replaces the functions that could bypass the
+proxies or load bytecode. It also replaces the coroutine functions, so that a pause for the host does not look like a yield.
 
-The state's own allocator is asked for memory within a limit; beyond it Lua raises an error.
+Allocations go to Lua's original allocator, up to a limit. Beyond the limit, Lua raises an out-of-memory error.
 """
 
 from libc.stdint cimport int32_t, uint16_t, uint32_t, uint64_t
@@ -35,7 +35,7 @@ cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
 cdef extern from *:
     """
     namespace {
-    // The interpreters that a thread keeps; they end with it.
+    // A thread's spare interpreters. They are freed when the thread exits.
     struct Spare {
         void* first = nullptr;
         int count = 0;
@@ -53,10 +53,10 @@ cdef extern from *:
     Spare* spare_ones() noexcept nogil
 
 cdef enum:
-    MAX_BYTES = 256 << 20      # of a state
+    MAX_BYTES = 256 << 20      # memory limit of one Lua state
     KEPT_BYTES = 16 << 20       # a larger state is not reused
     KEPT_SPARE = 4
-    SLOT_BYTES = 8              # of an element of a table
+    SLOT_BYTES = 8              # size of one element of a Lua table
 
 cdef const char* PRELUDE
 PRELUDE = b"""
@@ -182,7 +182,7 @@ cdef void* allocate(void* self, void* block, size_t old_bytes, size_t new_bytes)
     if found != NULL or new_bytes == 0:
         i.used_bytes += new_bytes - old_bytes
         if new_bytes > i.paced_bytes:
-            pace_hook(i, new_bytes)     # Lua allows this at any time
+            pace_hook(i, new_bytes)     # Lua allows setting the hook at any time
     return found
 
 
@@ -237,7 +237,10 @@ cdef int is_outermost(State* L) noexcept nogil:
 
 
 cdef int insert(State* L) noexcept nogil:
-    """`table.insert` moves every slot between the position and the end, also billions that do not exist."""
+    """Wrap `table.insert`, to refuse a position far below the table's end.
+
+    The original moves every slot between the position and the end, even billions of slots that do not exist.
+    """
     if lua.gettop(L) == 3 and lua.type(L, 1) == LUA_TABLE and not (
             0 <= lua.tonumber(L, 2) + 2147483648.0 < 4294967296.0
             and <double>lua.objlen(L, 1) - lua.tonumber(L, 2) <= <double>(interpreter_of(L).paced_bytes // SLOT_BYTES)):
@@ -289,7 +292,7 @@ cdef void push_host(State* L, Interpreter* i) noexcept nogil:
 
 
 cdef int open_state(State* L) noexcept nogil:
-    """Inside of a protected call."""
+    """Load the libraries and set up the sandbox. Must run inside a protected call."""
     cdef Interpreter* i = interpreter_of(L)
     open_library(L, lua.open_base)
     open_library(L, lua.open_table)
@@ -478,7 +481,7 @@ cdef struct Compile:
 
 
 cdef int compile_script(State* L) noexcept nogil:
-    """Inside of a protected call, whose argument says what."""
+    """Compile a script, and run it if it is a library. Runs as a protected call whose argument is a `Compile`."""
     cdef Compile* c = <Compile*>lua.topointer(L, 1)
     cdef Key body
     cdef Interpreter* i = interpreter_of(L)

@@ -1,4 +1,4 @@
-"""`struct` for scripts: numbers and strings in bytes, by a format, as the library of that name for Lua 5.1."""
+"""`struct` for scripts: packs and unpacks binary data by a format string, like the Lua 5.1 library of that name."""
 
 from tenure._redis.scripting.lua cimport State
 

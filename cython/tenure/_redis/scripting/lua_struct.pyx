@@ -1,10 +1,10 @@
 """Implements the `struct` library for Lua scripts, with these format letters:
 
-    > <         the highest, the lowest byte first        ![n]    numbers stand at multiples of their size, up to n
-    b B h H     signed and unsigned, of 1 and 2 bytes     l L T   of 8        i[n] I[n]   of n, or 4
-    f d         floating point                            x       a zero byte
-    c[n]        n bytes of a string; 0: all of it, and back, as many as the number before says
-    s           a string with a zero byte behind it
+    > <         big-endian, little-endian               ![n]    align numbers to their size, but to at most n
+    b B h H     signed and unsigned, of 1 and 2 bytes   l L T   of 8 bytes      i[n] I[n]   of n bytes (default 4)
+    f d         floating point                          x       a zero byte
+    c[n]        n bytes of a string; c0 packs the whole string, and unpacks as many bytes as the previous number says
+    s           a zero-terminated string
 """
 
 from libc.math cimport isnan
@@ -17,17 +17,17 @@ from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
 
 cdef enum:
     MAX_BYTES = 64 << 20
-    MAX_INTEGER = 32           # bytes of one
+    MAX_INTEGER = 32           # maximum size of an integer, in bytes
     MAX_COUNT = 1 << 30
     ALIGNMENT = 8
 
 cdef struct Format:
     const char* at
-    bint big                    # the highest byte first
+    bint big                    # big-endian
     size_t align
-    char kind                   # what comes next
-    size_t size                 # ... its bytes
-    size_t gap                  # ... and those in front of it
+    char kind                   # the format letter of the current item
+    size_t size                 # the item's size in bytes
+    size_t gap                  # bytes of padding before the item
 
 
 cdef bint is_number(char kind) noexcept nogil:
@@ -123,7 +123,7 @@ cdef void reverse(char* bytes, size_t size) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ packing
 
 cdef char* append_space(State* L, Interpreter* i, size_t size) noexcept nogil:
-    """Append room to the packed bytes, for the caller to fill."""
+    """Extend the packed output by `size` bytes, and return them for the caller to fill."""
     cdef char* added = i.text.extend(size) if i.text.size + size <= MAX_BYTES else NULL
     if added == NULL:
         lua.raise_(L, b"not enough memory")

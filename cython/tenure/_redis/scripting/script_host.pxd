@@ -2,7 +2,8 @@
 
 from tenure._redis.scripting.lua cimport State
 
-# The script's function, `keep_error`, and what the function is called with. Upvalues: `keep_error`, "KEYS", "ARGV".
+# Returns the arguments for `xpcall`: the script's function, `keep_error`, and the function's own arguments. Upvalues:
+# `keep_error`, "KEYS", "ARGV".
 cdef int begin_script(State* L) noexcept nogil
 # Takes the script's success flag and result, and replies. Upvalues: those of `push_reply_names`.
 cdef int end_script(State* L) noexcept nogil

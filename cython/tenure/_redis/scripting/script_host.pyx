@@ -57,12 +57,12 @@ cdef int begin_script(State* L) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------------- errors
 
 cdef void put(Vec[char]* into, const char* bytes, size_t size) noexcept nogil:
-    """Without memory, the error text is truncated."""
+    """Append to an error text. If memory runs out, the bytes are left out."""
     into.append(bytes, size)
 
 
 cdef void put_raised(State* L, Interpreter* i) noexcept nogil:
-    """The text of what was raised, which is on top."""
+    """Append the text of the error value on top of the stack to `i.text`."""
     cdef int type = lua.type(L, -1)
     cdef const char* text
     cdef size_t size

@@ -6,10 +6,11 @@ from tenure._redis.call cimport Call
 from tenure._redis.scripting.lua_interpreter cimport Interpreter
 from tenure._store.tree.node cimport Key
 
-# An interpreter for a call; null: the reply says why there is none. `give_interpreter` gives it back, or `run_script` does.
+# Takes an interpreter for a call. If there is none, replies with an error and returns null. Release the interpreter with
+# `give_interpreter`, or pass it to `run_script`, which releases it.
 cdef Interpreter* interpreter_for(Call* c) noexcept nogil
-# Runs `i.scripts[script]`, whose first key is the argument `keys_at`, and replies; the caller sets its arguments, flags
-# and name. `function`: in lower case; none for EVAL.
+# Runs `i.scripts[script]`, replies, and releases the interpreter when the script ends. The keys start at the call's argument
+# 3. `function` is the function's name in lower case, or empty for EVAL. `name` appears in error messages.
 cdef void run_script(
     Call* c, Interpreter* i, uint32_t script, Key function, Key name, uint32_t flags, uint32_t keys_count,
     bint read_only) noexcept nogil

@@ -1,9 +1,9 @@
 """Runs scripts in a coroutine that can be suspended at any time.
 
-A hook checks the clock periodically. After a millisecond, an atomic write that may pause is suspended until its caller
-resumes it, and a read is abandoned and run again as an atomic write. The same happens to a script that was tried as a
-read but writes. Whenever a script is abandoned, also for lack of room, its coroutine is discarded and the store rolls
-back.
+A hook checks the clock periodically. After a millisecond, a script that runs as a pausable atomic write is suspended until
+its caller resumes it. A script that runs as a read is instead abandoned, and run again as an atomic write. The same happens
+if such a script tries to write. Whenever a script is abandoned, also because the store is full, its coroutine is discarded
+and the store rolls back.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -46,7 +46,7 @@ cdef int64_t busy_after_ms() noexcept nogil:
 # ---------------------------------------------------------------------------------------------------------- inside Lua
 
 cdef void check_clock(State* L, DebugInfo* debug) noexcept nogil:
-    """The hook."""
+    """The Lua count hook: pauses or aborts a script whose time slice is over."""
     cdef Interpreter* i = interpreter_of(L)
     cdef int64_t now_ns
     if i.outcome != OUTCOME_OPEN:
@@ -72,7 +72,7 @@ cdef void check_clock(State* L, DebugInfo* debug) noexcept nogil:
         leave(L, i, OUTCOME_LATE)
 
 
-# ------------------------------------------------------------------------------------------------------------ around it
+# ---------------------------------------------------------------------------------------------------------- outside Lua
 
 cdef void reply_ended(Call* c, Interpreter* i, Outcome outcome) noexcept nogil:
     if outcome == OUTCOME_UNDECIDED:
@@ -100,7 +100,7 @@ cdef void go_on(Call* c, Interpreter* i) noexcept nogil:
         c.reply.size = before
         if i.outcome != OUTCOME_OPEN:
             reply_ended(c, i, i.outcome)
-        else:                   # outside the handler for a script's own errors
+        else:                   # an error outside the script's own error handler
             reply_error(c, b"ERR Error running script: not enough memory")
     if status == LUA_DONE:
         lua.settop(i.thread, 0)

@@ -8,6 +8,6 @@ from tenure._store.tree.node cimport Key
 cdef enum:
     CATEGORIES = 21
 
-cdef const char* category_name(int32_t category) noexcept nogil         # with its "@"
+cdef const char* category_name(int32_t category) noexcept nogil         # includes the leading "@"
 cdef bint category_has(int32_t category, const Command* command) noexcept nogil
 cdef int32_t category_of(Key name) noexcept nogil       # with or without "@", ignoring case; -1: unknown

@@ -11,7 +11,8 @@ from tenure._redis.call cimport (
 
 cdef struct Category:
     const char* name
-    int32_t group               # -1: any one of `flags` decides; both 0: every command that is not fast
+    # a command group; or -1 to match any of `flags`, or every command that is not fast if `flags` is 0
+    int32_t group
     uint32_t flags
 
 cdef Category categories[CATEGORIES]
@@ -43,7 +44,7 @@ cdef const char* category_name(int32_t category) noexcept nogil:
 
 
 cdef inline bint is_one_of(const Command* command, const char* names) noexcept nogil:
-    """`names` has a space before and after each name."""
+    """Whether the command's name is in `names`, which has a space before and after each name."""
     cdef size_t length = strlen(command.name)
     cdef const char* found = strstr(names, command.name)
     while found != NULL and ((found - 1)[0] != c" " or found[length] != c" "):
@@ -54,7 +55,8 @@ cdef inline bint is_one_of(const Command* command, const char* names) noexcept n
 cdef bint category_has(int32_t category, const Command* command) noexcept nogil:
     cdef const Category* row = &categories[category]
     if command.run == NULL and not command.flags & FLAG_SESSION:
-        return row.flags == 0 and row.group < 0         # only its subcommands do something
+        # a container command, of which only the subcommands run, is only in @slow
+        return row.flags == 0 and row.group < 0
     if is_one_of(command, b" sort sort_ro ") and row.group >= 0:
         return row.group == GROUP_SET or row.group == GROUP_SORTED_SET or row.group == GROUP_LIST
     if is_one_of(command, b" dbsize flushall flushdb swapdb ") and row.group == GROUP_GENERIC:

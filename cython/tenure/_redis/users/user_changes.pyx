@@ -1,6 +1,6 @@
 """ACL SETUSER and ACL DELUSER: atomic writes that change the user lines described in `users.pxd`.
 
-Clients' members send them under names of their own, `tenure.user` and `tenure.users.gone`.
+The member that a client is connected to forwards them as the internal commands `tenure.user` and `tenure.users.gone`.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -29,7 +29,7 @@ cdef enum:
     MAX_PATTERNS = 1 << 14
 
 cdef struct Draft:
-    # A user's line in parts; words with a space before each.
+    # A user that is being edited. In each list below, every word is preceded by a space.
     Key name
     bint on
     bint without_password
@@ -38,7 +38,7 @@ cdef struct Draft:
     Vec[char] keys
     Vec[char] channels
     Vec[char] rules
-    bint lost                   # there was no memory
+    bint lost                   # an allocation failed
 
 cdef const char* UNKNOWN = b"Unknown command or category name in ACL"
 cdef const char* SYNTAX = b"Syntax error"
@@ -73,7 +73,7 @@ cdef void put(Draft* d, Vec[char]* words, Key word) noexcept nogil:
 
 
 cdef inline Key text_of(const Vec[char]* words) noexcept nogil:
-    """Without the space before the first."""
+    """Return a list of words as text, without its leading space."""
     cdef Key text
     text.bytes = words.data + 1
     text.size = <uint32_t>(words.size - 1) if words.size else 0
@@ -81,7 +81,7 @@ cdef inline Key text_of(const Vec[char]* words) noexcept nogil:
 
 
 cdef bint drop(Vec[char]* words, Key word) noexcept nogil:
-    """False: it was not there."""
+    """Remove a word from a list. Returns whether it was there."""
     cdef const char* found
     cdef size_t at = 1
     while at + word.size <= words.size:
@@ -253,7 +253,7 @@ cdef const char* change_word(Draft* d, Key rule) noexcept nogil:
 
 
 cdef const char* change(Draft* d, Key rule) noexcept nogil:
-    """Null, or what is wrong with the rule."""
+    """Apply one ACL SETUSER rule to the user. Returns an error, or null."""
     cdef char mark
     if rule.size == 0:
         return NULL

@@ -1,12 +1,13 @@
 """ACL users and their permissions.
 
-All users of a group are one text in the group's own database. Each has a line, in the form that ACL LIST shows:
+All users of a group are stored as one string in the group's internal database, one line each, in the format of ACL LIST:
 
     user NAME on|off [nopass|setting] [#PASSWORD ...] [~KEYS ...] [&CHANNELS ...] RULE ...
     RULE    +@all, -@all, and then + or - before a command, command|first argument, or @category
 
-with passwords as SHA-256; `setting` is what `default` has until it is given a password, or none. Of the rules about a command
-the last one counts. `default` needs no line: then it may do everything.
+Passwords are stored as SHA-256 hashes. `setting` means that the password comes from the member's setting; `default` has it
+until it is given a password or `nopass`. The last rule that matches a command decides. If `default` has no line, it may do
+everything.
 """
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
@@ -21,9 +22,9 @@ cdef enum:
 
 cdef struct UserRule:
     bint allows
-    int32_t category            # -1: `command` says which
-    const Command* command      # null: all
-    Key word                    # its first argument; none: whatever that is
+    int32_t category            # -1 if the rule names a command, not a category
+    const Command* command      # null for all commands
+    Key word                    # the first argument that the rule requires; empty for any
     bint is_unknown             # unknown to this build, so it matches nothing
 
 cdef struct User:
@@ -32,7 +33,7 @@ cdef struct User:
     bint on
     bint without_password
     bint by_setting             # for `default`: the password comes from the member's setting
-    bint free                   # it may do everything
+    bint free                   # the user may do everything
     bint all_keys
     bint all_channels
     Vec[Key] passwords
@@ -47,16 +48,17 @@ cdef enum Refusal:
     REFUSED_CHANNEL
     REFUSED_PATTERN             # a SORT pattern could read any key
 
-# The text. `version`: of its last change; 0: there is none.
+# Returns the lines of all users. Sets `version` to the version of their last change, or to 0 if none are stored.
 cdef Key users_in(const char* base, const Root* root, uint64_t* version) noexcept nogil
-# The next line. False: there is no more.
+# Takes the next line from `text`. Returns False at the end.
 cdef bint next_line(Key* text, Key* line) noexcept nogil
 cdef bint next_word(Key* line, Key* word) noexcept nogil
 cdef Key name_in(Key line) noexcept nogil
-# The line of a user; none: there is no such user.
+# Returns the user's line, or an empty key if there is no such user.
 cdef Key line_of(Key text, Key name) noexcept nogil
 
-# `user` must be zeroed or previously read. False without memory; it must still be released.
+# Parses a line into `user`, which must be zeroed or previously read. Returns False if memory runs out; `user` must still be
+# released then.
 cdef bint user_read(User* user, Key line) noexcept nogil
 cdef void user_release(User* user) noexcept nogil
 # Compares passwords in constant time.

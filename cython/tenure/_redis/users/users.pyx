@@ -216,7 +216,7 @@ cdef bint fits_any(const Vec[Key]* patterns, Key text, bint exactly) noexcept no
 
 
 cdef bint reads_any_key(const Key* arguments, uint32_t count) noexcept nogil:
-    """SORT with a pattern of keys."""
+    """Whether the arguments of SORT have a BY or GET pattern, which can read any key."""
     cdef uint32_t i
     for i in range(2, count - 1):
         if is_word(arguments[i], b"by") and memchr(arguments[i + 1].bytes, c"*", arguments[i + 1].size) != NULL:

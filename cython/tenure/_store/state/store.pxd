@@ -101,7 +101,7 @@ cdef struct Store:
     bint level_differs          # `level` differs from the level that is stored in the head, and is still to be written
     int64_t level_differs_ms    # since when `level_differs` has been set
     Vec[Listener] listeners
-    uint32_t holders            # the store's reference count; the host and each reader have a reference
+    uint32_t references         # the store's reference count; the host and each reader have a reference
     # The group's time at which the voters' wall clocks began to differ from the group's Unix time; 0 = they agree.
     int64_t differs_ms
     # The next five counters are statistics of what this member evaluated as a leader.

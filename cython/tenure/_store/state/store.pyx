@@ -26,9 +26,11 @@ from tenure._store.state.effects cimport (
     EFFECTS_DONE, EFFECTS_MALFORMED, EffectCode, drop_element, drop_key, effects_apply, end_of, head_release, key_find,
     log_time, move_date, next_message, state_digest,
 )
-from tenure._store.state.elements cimport TYPE_HASH, elements_count, value_bytes
+from tenure._store.state.elements cimport (
+    TYPE_HASH, Element, Walk, element_find, elements_count, value_bytes, walk_element, walk_select,
+)
 from tenure._store.state.expired_keys cimport expired_count
-from tenure._store.state.field_ends cimport field_ends_find, first_field_end, has_only_expired_fields
+from tenure._store.state.field_ends cimport expired_fields_count, field_ends_find, first_field_end, has_only_expired_fields
 from tenure._store.state.keyspace_events cimport NOTIFY_EXPIRED, NOTIFY_GENERIC, NOTIFY_HASH, event_flags_in, put_event
 from tenure._store.state.memory_settings cimport ALL_KEYS_LFU, SETTING_LIMIT, VOLATILE_LFU, eviction_of, memory_settings_in
 from tenure._store.state.read_log cimport read_log_follow, read_log_free, read_log_new
@@ -37,7 +39,7 @@ from tenure._store.state.state_size cimport head_bytes
 from tenure._store.state.uses cimport uses_release, uses_track
 from tenure._store.tree.codec cimport Reader, reader_of
 from tenure._store.tree.item_sums cimport weight
-from tenure._store.tree.node cimport DATABASES, KEYSPACES, OWN_DATABASE, Root
+from tenure._store.tree.node cimport BY_KEY, DATABASES, FRONT_BYTES, OWN_DATABASE, Item, Root, field_ends_of, item_key
 from tenure._store.tree.space cimport fetch, space_at, space_free, space_new
 from tenure._store.tree.tree cimport keys_equal, tree_select
 from tenure._store.tree.versions cimport (
@@ -46,19 +48,19 @@ from tenure._store.tree.versions cimport (
 
 cdef extern from *:
     """
-    static inline void hold(uint32_t* holders) {
-        __atomic_fetch_add(holders, 1, __ATOMIC_RELAXED);  // relaxed: the caller already has a reference
+    static inline void hold(uint32_t* references) {
+        __atomic_fetch_add(references, 1, __ATOMIC_RELAXED);  // relaxed: the caller already has a reference
     }
-    static inline bool let_go(uint32_t* holders) {
-        return __atomic_sub_fetch(holders, 1, __ATOMIC_ACQ_REL) == 0;  // acq_rel: all uses come before the store is freed
+    static inline bool let_go(uint32_t* references) {
+        return __atomic_sub_fetch(references, 1, __ATOMIC_ACQ_REL) == 0;  // acq_rel: all uses come before the store is freed
     }
     static inline void set_limit(uint64_t* word, uint64_t value) {
         __atomic_store_n(word, value, __ATOMIC_RELAXED);  // relaxed: other threads read it as a statistic
     }
     """
     void set_limit(uint64_t* word, uint64_t value) noexcept nogil
-    void hold(uint32_t* holders) noexcept nogil
-    bint let_go(uint32_t* holders) noexcept nogil
+    void hold(uint32_t* references) noexcept nogil
+    bint let_go(uint32_t* references) noexcept nogil
 
 cdef enum:
     # From this size on, the log takes over an entry's buffer without a copy. A smaller entry is faster to copy.
@@ -71,18 +73,23 @@ cdef enum:
     # plus KEPT_BYTES (`kept_states_limit`). The excess is for old states that readers keep.
     KEPT_STATES = 3
     KEPT_BYTES = 128 << 20
-    # If between 1 and this many expired keys await removal, `will_have_room` lets writes exceed the memory limit. About
-    # this many keys are removed along with one request.
+    # If between 1 and this many expired keys and fields await removal, `will_have_room` lets writes exceed the memory
+    # limit. About this many are removed along with one request.
     SHORT_BACKLOG = 800
     EXPIRED_SAMPLES = 16
+    FIELD_SAMPLES = 4           # in each sampled hash
     NODE_BYTES_PER_KEY = 32     # an estimate of the node memory for one key, in the key tree and the expiry tree together
+
+cdef struct Backlog:
+    uint64_t removals           # one for each expired field, or for a hash that has no others
+    uint64_t bytes
 
 
 cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
     cdef Store* s = <Store*>calloc(1, sizeof(Store))
     if s == NULL:
         return NULL
-    s.holders = 1
+    s.references = 1
     s.max_bytes = s.started.values[<int>SETTING_LIMIT] = limit_bytes if limit_bytes else UINT64_MAX
     s.head.max_value_size = MAX_VALUE
     s.space = space_new(0, True)
@@ -98,12 +105,12 @@ cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
 
 
 cdef Store* store_retain(Store* s) noexcept nogil:
-    hold(&s.holders)
+    hold(&s.references)
     return s
 
 
 cdef void store_release(Store* s) noexcept nogil:
-    if s == NULL or not let_go(&s.holders):
+    if s == NULL or not let_go(&s.references):
         return
     versions_free(s.versions)
     space_free(s.space)
@@ -148,24 +155,59 @@ cdef uint64_t estimate_expired_bytes(const Store* s, uint32_t database, uint64_t
     return count * (bytes // samples + NODE_BYTES_PER_KEY) if samples else 0
 
 
+cdef Backlog estimate_hash(const Store* s, uint32_t database, const Item* ends) noexcept nogil:
+    """The expired fields of the hash whose TTLs are `ends`. They are sampled, since the live fields may have other sizes."""
+    cdef const char* base = s.versions.base
+    cdef const Item* hash = key_find(base, &s.versions.head, database, item_key(ends, BY_KEY))
+    cdef uint64_t count = expired_fields_count(base, ends, s.head.now_ms), samples = min(count, <uint64_t>FIELD_SAMPLES)
+    cdef uint64_t bytes = 0, i
+    cdef Element member, field
+    cdef Walk w
+    if count == elements_count(base, hash):
+        return Backlog(1, weight(base, hash) + weight(base, ends) + 2 * NODE_BYTES_PER_KEY)
+    for i in range(samples):
+        walk_select(&w, base, ends, i * count // samples)
+        walk_element(&w, &member)
+        if element_find(base, hash, Key(member.key.bytes + FRONT_BYTES, member.key.size - FRONT_BYTES), &field):
+            bytes += <uint64_t>field.key.size + field.value.size + NODE_BYTES_PER_KEY
+    bytes = min(count * bytes // max(samples, <uint64_t>1), weight(base, hash))
+    return Backlog(count, bytes + weight(base, ends) // elements_count(base, ends) * count)
+
+
+cdef Backlog estimate_expired_fields(const Store* s, uint32_t database) noexcept nogil:
+    """The expired hash fields of a database, judged by evenly spaced samples of the hashes that have some."""
+    cdef const char* base = s.versions.base
+    cdef uint32_t keyspace = field_ends_of(database)
+    cdef uint64_t count = expired_count(base, &s.versions.head, keyspace, s.head.now_ms), i
+    cdef uint64_t samples = min(count, <uint64_t>EXPIRED_SAMPLES)
+    cdef Backlog sampled = Backlog(0, 0), one
+    for i in range(samples):
+        one = estimate_hash(s, database, tree_select(base, s.versions.head.databases[keyspace].ends, i * count // samples))
+        sampled.removals += one.removals
+        sampled.bytes += one.bytes
+    return Backlog(count * sampled.removals // samples, count * (sampled.bytes // samples)) if samples else sampled
+
+
 cdef bint will_have_room(const Store* s) noexcept nogil:
     """Whether the memory above the limit will soon be freed without eviction.
 
-    That is so if the memory belongs to expired keys, or to keys that are already removed and not kept by a long read
-    such as a snapshot. The next passes of the member's loop free both.
+    That is so if the memory belongs to expired keys or fields, or to keys that are already removed and not kept by a long
+    read such as a snapshot. The next passes of the member's loop free both.
 
-    Very large writes outrun the removal of small keys. So with a long backlog of expired keys, the store may exceed the
-    memory limit only by as much as those keys are estimated to take.
+    Very large writes outrun the removal of small keys. So with a long backlog of expired keys or fields, the store may
+    exceed the memory limit only by as much as those are estimated to take.
     """
     cdef uint64_t count, expired = 0, bytes = 0
-    cdef uint32_t keyspace
-    for keyspace in range(<uint32_t>KEYSPACES):
-        count = expired_count(s.versions.base, &s.versions.head, keyspace, s.head.now_ms)
-        if keyspace < DATABASES:
-            expired += count
-            bytes += estimate_expired_bytes(s, keyspace, count)
-        elif count:             # expired hash fields will free an unknown amount: assume that it is enough
-            return True
+    cdef uint32_t database
+    cdef Backlog fields
+    for database in range(<uint32_t>DATABASES):
+        count = expired_count(s.versions.base, &s.versions.head, database, s.head.now_ms)
+        expired += count
+        bytes += estimate_expired_bytes(s, database, count)
+        if database != OWN_DATABASE:
+            fields = estimate_expired_fields(s, database)
+            expired += fields.removals
+            bytes += fields.bytes
     if 0 < expired <= SHORT_BACKLOG:
         return True
     return (expired != 0 or s.versions.seen.size == 0) and head_bytes(s.versions) <= store_limit(s) + bytes

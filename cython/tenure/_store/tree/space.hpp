@@ -87,7 +87,7 @@ struct SlabLock {
     uint32_t word;
 
     void lock() noexcept {
-        // acquire: pairs with the store in `unlock`, so the previous holder's writes are visible
+        // acquire: pairs with the store in `unlock`, so the previous owner's writes are visible
         while (__atomic_exchange_n(&word, 1u, __ATOMIC_ACQUIRE) != 0) sched_yield();
     }
     void unlock() noexcept { __atomic_store_n(&word, 0u, __ATOMIC_RELEASE); }  // release: pairs with the exchange in `lock`

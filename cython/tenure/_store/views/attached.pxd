@@ -36,7 +36,7 @@ cdef inline int64_t reader_fence(Reader reader) noexcept:
     # Check `is_alive` too: a dead member's lease may still look valid (A1 in design 0012).
     if not lease_covers(word, clock_now_ns()) or not is_alive(reader.words):
         return -1
-    # acquire: pairs with `publish_applied` (_host/exporter.pyx), so the applied state is visible
+    # acquire: pairs with `publish_applied` (_host/attached/exporter.pyx), so the applied state is visible
     return reader.words.applied.load(memory_order_acquire)
 
 

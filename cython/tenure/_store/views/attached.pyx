@@ -185,7 +185,7 @@ cdef class Reader(View):
     def applied_index(self) -> int:
         """The index of the last log entry whose changes are visible to this reader."""
         view_check(self, 0)
-        # acquire: pairs with `publish_applied` (_host/exporter.pyx), so the applied state is visible
+        # acquire: pairs with `publish_applied` (_host/attached/exporter.pyx), so the applied state is visible
         return self.words.applied.load(memory_order_acquire)
 
     def wait_applied(self, uint64_t index, double timeout_s) -> bool:

@@ -18,7 +18,7 @@ namespace tenure {
 constexpr int JOURNAL_LANDMARKS = 256;
 
 struct Journal {
-    std::atomic<uint32_t> holders{1};
+    std::atomic<uint32_t> references{1};
     alignas(64) std::atomic<uint64_t> oldest;   // position of the oldest record, in words since the journal's creation
     std::atomic<uint64_t> newest;
     std::atomic<uint64_t> recorded;             // the store's version after the newest record

@@ -28,7 +28,7 @@ cdef extern from "tenure/_store/views/journal.hpp" namespace "tenure" nogil:
     const uint64_t JOURNAL_LANDMARKS
 
     cdef cppclass Journal:
-        atomic[uint32_t] holders
+        atomic[uint32_t] references
         atomic[uint64_t] oldest
         atomic[uint64_t] newest
         atomic[uint64_t] recorded

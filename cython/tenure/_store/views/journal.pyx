@@ -48,12 +48,12 @@ cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil:
 
 
 cdef void journal_retain(Journal* j) noexcept nogil:
-    j.holders.fetch_add(1, memory_order_relaxed)        # relaxed: the caller already has a reference
+    j.references.fetch_add(1, memory_order_relaxed)        # relaxed: the caller already has a reference
 
 
 cdef void journal_release(Journal* j) noexcept nogil:
     # acq_rel: every thread's use happens before the journal is freed
-    if j != NULL and j.holders.fetch_sub(1, memory_order_acq_rel) == 1:
+    if j != NULL and j.references.fetch_sub(1, memory_order_acq_rel) == 1:
         journal_unmake(j)
 
 

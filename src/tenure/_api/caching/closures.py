@@ -1,41 +1,62 @@
-"""`Closure`: keeps closures that have the same default name from getting each other's results. Any thread.
+"""`Captures`: the values that a closure has captured, for comparison with those of another closure. Any thread.
 
-The values that a closure has captured are not part of its keys. So in each process, a name belongs to the values of the
-first closure that is called. They are compared at a closure's first call, when its variables have been assigned. A
-value that may be different counts as different: that costs the caching, but never gives a wrong result.
+A value that may be different counts as different: that costs the caching, but never gives a wrong result.
 """
 
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import hashlib
 import weakref
 from types import FunctionType
 from typing import TYPE_CHECKING, Any
 
-from tenure._api.caching.keys import form_of
-from tenure._api.caching.outages import logger
+from tenure._api.caching.keys import form_of, hides_state
 from tenure._process.signals import is_from_signal_handler
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Collection, Iterator
 
-__all__ = ["Closure", "forget_closures"]
+__all__ = ["Captures", "values_of"]
 
-NOT_CACHED = (
-    "%s is not cached, since it has captured other values than the first closure of this name, whose results it would "
-    "get: pass these values as arguments, or give each closure its own `name`"
-)
 OWN_STORE = object()  # stands for the store of the results, which has the same data for all closures that share them
+MAX_ITEMS = 10_000  # in a value that is compared by its content, which takes a few microseconds for each
+ITEM_CHARACTERS = 128  # this much text counts as one item
 
 
-def digest_of(value: object) -> bytes | None:
+def has_comparable_content(value: object) -> bool:
+    """Whether a value is small, and has no dataclass with state outside its fields. Otherwise only identity counts."""
+    left, pending = MAX_ITEMS, [value]
+    while pending:
+        parts: Collection[object] = ()
+        if isinstance(one := pending.pop(), str | bytes):
+            left -= len(one) // ITEM_CHARACTERS
+        elif dataclasses.is_dataclass(one) and not isinstance(one, type):
+            if hides_state(one):
+                return False
+            parts = [getattr(one, field.name) for field in dataclasses.fields(one)]
+        elif isinstance(one, list | tuple | set | frozenset | dict):
+            parts = one
+        if (left := left - len(parts)) < 0:
+            return False
+        pending += parts
+        if isinstance(parts, dict):
+            pending += dict.values(parts)
+    return True
+
+
+def content_of(value: object) -> bytes | None:
+    """Return a digest of a value. It is empty if only `==` can compare the value, and None if only identity can."""
+    content = None
     try:
-        return hashlib.sha256(form_of(value).encode()).digest()
+        if has_comparable_content(value):
+            content = b""
+            content = hashlib.sha256(form_of(value).encode()).digest()
     except Exception as error:  # looking at a proxy or a lazy attribute may raise anything
         if is_from_signal_handler(error):
             raise
-        return None
+    return content
 
 
 def captured_by(function: Any, seen: set[object]) -> Iterator[object]:
@@ -48,7 +69,7 @@ def captured_by(function: Any, seen: set[object]) -> Iterator[object]:
             values.append(cell.cell_contents)
     if "<locals>" in function.__code__.co_qualname:
         defaults = (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values())
-        values += (one for one in defaults if not is_outermost or digest_of(one) is None)  # the keys have the others
+        values += (one for one in defaults if not is_outermost or not content_of(one))  # the keys have the others
     for value in values:
         inner = value
         if type(value) is FunctionType and hasattr(value, "invalidate_all"):
@@ -61,13 +82,21 @@ def captured_by(function: Any, seen: set[object]) -> Iterator[object]:
             yield from captured_by(inner, seen)
 
 
+def values_of(function: Callable[..., object], store: Any) -> list[object]:
+    """Return the values that a function has captured, with a placeholder for the store of its results."""
+    values = list(captured_by(function, set()))
+    aio = store._find_aio and store._find_aio()
+    return [OWN_STORE if one is store or (one is aio and aio is not None) else one for one in values]
+
+
 class Captured:
-    """Remembers one value of the first closure. If possible, it does not keep an object such as a store alive."""
+    """Remembers one value of a closure. If possible, it does not keep an object such as a store alive."""
 
     def __init__(self, value: object) -> None:
         kind: Any = type(value)
-        self._kind, self._digest = kind, digest_of(value)
-        self._has_equality = kind.__hash__ is not None and kind.__eq__ is not object.__eq__  # as a `Path` has
+        self._kind, self._content = kind, content_of(value)
+        has_equality = kind.__hash__ is not None and kind.__eq__ is not object.__eq__  # as a `Path` has
+        self._has_equality = has_equality and self._content is not None
         self._get: Callable[[], object] = lambda: value
         if not self._has_equality:
             with contextlib.suppress(TypeError):
@@ -78,45 +107,19 @@ class Captured:
             return False
         if value is (own := self._get()):
             return True
-        if self._digest is not None:
-            return self._digest == digest_of(value)
+        if self._content is None or self._content != content_of(value):
+            return False
         with contextlib.suppress(Exception):
-            return self._has_equality and (own == value) is True
+            return bool(self._content) or (self._has_equality and (own == value) is True)
         return False
 
 
-firsts: dict[tuple[str, int], list[Captured]] = {}  # by name and database
-warned: set[str] = set()
+class Captures:
+    """Remembers what `values_of` has returned for one closure."""
 
+    def __init__(self, values: list[object]) -> None:
+        self._values = [Captured(value) for value in values]
 
-def forget_closures() -> None:
-    """Let the next closure of each name be the first. Each test of an application may build the application anew."""
-    firsts.clear()
-    warned.clear()
-
-
-class Closure:
-    """Decides whether a function without a `name` of its own may use the entries of its default name."""
-
-    def __init__(self, function: Callable[..., object], name: str, store: Any, database: int) -> None:
-        self._function, self._name, self._store, self._database = function, name, store, database
-        self._owns_name: bool | None = None
-
-    def owns_name(self) -> bool:
-        """Whether the function has captured nothing, or the same values as the first of its name."""
-        if self._owns_name is None:
-            self._owns_name = self._is_like_first()
-            if not self._owns_name and self._name not in warned:
-                warned.add(self._name)
-                logger.warning(NOT_CACHED, self._name)
-        return self._owns_name
-
-    def _is_like_first(self) -> bool:
-        if not (values := list(captured_by(self._function, set()))):
-            return True
-        store = self._store
-        aio = store._find_aio and store._find_aio()
-        values = [OWN_STORE if one is store or (one is aio and aio is not None) else one for one in values]
-        scope = (self._name, self._database)
-        first = firsts.get(scope) or firsts.setdefault(scope, [Captured(value) for value in values])
-        return len(first) == len(values) and all(map(Captured.matches, first, values))
+    def match(self, values: list[object]) -> bool:
+        """Whether another closure's values are known to be the same."""
+        return len(self._values) == len(values) and all(map(Captured.matches, self._values, values))

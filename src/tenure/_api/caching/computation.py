@@ -11,9 +11,9 @@ An invalidation deletes all three keys. So whatever a linearizable read finds af
 computed, after the invalidation. Callers share results only through such reads, also within one process. A claim that
 expires or is evicted costs a second computation, but never that guarantee.
 
-A computation that raises, or whose value cannot be stored, writes its token to a fourth key, the *failure*. Its waiters
-then stop waiting: one takes the claim, and the others compute without storing. That key holds no result, so an
-invalidation need not delete it, and releases that do not know it may share the entry.
+A computation that raises, or whose value cannot be stored, writes its token to a fourth key, the *failure*. One waiter
+then takes the claim. A waiter that has seen two failures stops waiting, and computes without storing. That key holds no
+result, so an invalidation need not delete it, and releases that do not know it may share the entry.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ CLAIM = b"tenure:cached:\0claim:"
 PREVIOUS = b"tenure:cached:\0previous:"
 FAILURE = b"tenure:cached:\0failure:"
 FAILURE_TTL_MS = b"5000"  # many times the longest pause of a waiter
+MAX_FAILURES = 2  # one may be an accident; after more, the waiters would only fail one after the other
 RELEASED = b""  # the value of a claim that expires within a millisecond
 CLAIM_TTL_S = 10.0
 RENEWALS = 4  # within the claim's TTL
@@ -151,7 +152,7 @@ class Computation:
         """Wait for another caller's value, or take the claim. Returns the result, or `MISSING` if this call computes.
 
         While another caller has the claim, a stale copy is returned if there is one. The call computes without the
-        claim in an outage, at the store's memory limit, in a recursive call, and once another computation has failed.
+        claim in an outage, at the store's memory limit, in a recursive call, and once two others have failed.
         """
         with self._tolerating_failures():
             entry = await self._read(calls)
@@ -167,7 +168,7 @@ class Computation:
 
     async def _wait_or_claim(self, calls: AsyncCalls, poll: Poll, entry: list[bytes | None]) -> Any:
         pause_s, max_pause_s = FIRST_PAUSE_S, self._data.backend.traits.max_read_pause_s
-        earlier_failure = entry[2]
+        earlier, failures = (None, entry[2]), set()
         while True:
             value, claim, failure, *previous = entry
             if value is not None:
@@ -180,7 +181,9 @@ class Computation:
                 return found
             elif any(one._is_running and one._token == claim for one in running.get()):
                 return MISSING  # a recursive call would wait for itself
-            if failure not in (None, earlier_failure) and claim != RELEASED:
+            if failure not in earlier:
+                failures.add(failure)
+            if len(failures) >= MAX_FAILURES and claim != RELEASED:
                 return MISSING
             while True:
                 await calls.sleep(pause_s)

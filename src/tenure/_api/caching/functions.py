@@ -11,12 +11,12 @@ import inspect
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeAlias, TypeVar, overload
 from weakref import WeakKeyDictionary
 
-from tenure._api.caching.closures import Closure
 from tenure._api.caching.computation import Computation
 from tenure._api.caching.invalidation import Invalidation
 from tenure._api.caching.keys import PREFIX, Keys, is_small_scalar
 from tenure._api.caching.methods import Method, may_be_method
 from tenure._api.caching.outages import logger
+from tenure._api.caching.ownership import Ownership
 from tenure._api.caching.protocols import Cached
 from tenure._api.caching.serializers import SERIALIZERS
 from tenure._api.codec import UNDECIDED, LeaseReads
@@ -84,8 +84,9 @@ class Decorator:
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise refuse("function", "is a generator, which has no result to store: return a list")
         keys = Keys(function, self._name, self._serializer)
-        closure = Closure(function, keys.name, self._store, self._database)
-        may_cache = closure.owns_name if self._name is None else lambda: True
+        may_cache: Callable[[], bool] = lambda: True  # noqa: E731
+        if self._name is None:
+            may_cache = Ownership(function, keys.name, self._serializer, self._store, self._database).owns_name
         is_async = inspect.iscoroutinefunction(function)
         call = (self._wrap_async if is_async else self._wrap)(function, keys, may_cache)
         invalidation = Invalidation(self._store, keys, self._database, self._timeout_s)
@@ -103,17 +104,18 @@ class Decorator:
 
     def _reader(
         self, keys: Keys, may_cache: Callable[[], bool]
-    ) -> Callable[[tuple[Any, ...], dict[str, Any]], tuple[bytes, Any]]:
+    ) -> Callable[[tuple[Any, ...], dict[str, Any]], tuple[bytes | None, Any]]:
         """Return the function that looks a call up in local memory, which is the hot path.
 
         That function returns the call's key and the cached value. The value is None after a miss, or if local memory
-        cannot answer without asking the leader.
+        cannot answer without asking the leader. The key is None if the call must not be cached.
         """
         remembered: dict[object, Entry] = {}
         store, database = self._store, self._database
 
-        def look_up(call: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Entry:
-            key = keys.of(args, kwargs)
+        def look_up(call: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Entry | None:
+            if (key := keys.of(args, kwargs)) is None or not may_cache():
+                return None
             reads = store if store._groups.sole else LeaseReads(*self._data(key).backend.lease_source)
             entry = (key, [key], reads)
             if all(map(is_small_scalar, (*args, *kwargs.values()))):
@@ -122,7 +124,7 @@ class Decorator:
                 remembered[call] = entry
             return entry
 
-        def read(args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[bytes, Any]:
+        def read(args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[bytes | None, Any]:
             call: object = (args, type(args[0])) if len(args) == 1 else (args, *map(type, args))  # 1 equals True
             if kwargs:
                 call = (call, *kwargs.items(), *map(type, kwargs.values()))
@@ -130,10 +132,8 @@ class Decorator:
                 entry = remembered.get(call)
             except TypeError:  # an argument cannot be hashed
                 entry = None
-            if entry is None:
-                if not may_cache():
-                    return keys.of(args, kwargs), None
-                entry = look_up(call, args, kwargs)
+            if entry is None and (entry := look_up(call, args, kwargs)) is None:
+                return None, None
             key, alone, reads = entry
             view = reads._view_now(alone)
             if view is UNDECIDED or (value := view.get(key, False, database)) is UNDECIDED:
@@ -145,11 +145,11 @@ class Decorator:
     def _wrap(self, function: Callable[..., Any], keys: Keys, may_cache: Callable[[], bool]) -> Any:
         (dump, load), read = SERIALIZERS[self._serializer], self._reader(keys, may_cache)
 
-        def miss(key: bytes, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        def miss(key: bytes | None, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
             def compute() -> bytes:
                 return dump(keys.name, function(*args, **kwargs))
 
-            if not may_cache():
+            if key is None:
                 return load(compute())
             return Computation(self._data(key), key, self._policy, load).result(compute)
 
@@ -168,11 +168,11 @@ class Decorator:
     def _wrap_async(self, function: Callable[..., Any], keys: Keys, may_cache: Callable[[], bool]) -> Any:
         (dump, load), read = SERIALIZERS[self._serializer], self._reader(keys, may_cache)
 
-        async def miss(key: bytes, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        async def miss(key: bytes | None, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
             async def compute() -> bytes:
                 return dump(keys.name, await function(*args, **kwargs))
 
-            if not may_cache():
+            if key is None:
                 return load(await compute())
             (data := self._data(key)).backend.check_async()
             return await Computation(data, key, self._policy, load).result_async(compute)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from tenure._api.backend import Backend
 
-__all__ = ["Outage", "is_outage", "logger", "outage_of"]
+__all__ = ["Outage", "is_outage", "logger", "outage_of", "warn_once", "warned"]
 
 logger = get_logger("tenure.cache")
 
@@ -38,6 +38,15 @@ PROBE_PAUSE_S = 0.25
 UNPROBED_SKIP_S = 5.0  # how long calls are skipped where no thread may probe, as in uWSGI without threads
 PROBE_KEY = b"tenure:cached:probe"
 SKIPPED = "the store has stopped answering, so the call was not sent: try again later"
+
+warned: set[tuple[object, ...]] = set()
+
+
+def warn_once(message: str, *arguments: object) -> None:
+    """Log a warning, unless this process has logged the same one."""
+    if (message, *arguments) not in warned:
+        warned.add((message, *arguments))
+        logger.warning(message, *arguments)
 
 
 def is_outage(error: TenureError, backend: Backend | None = None) -> bool:

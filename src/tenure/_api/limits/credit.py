@@ -1,17 +1,17 @@
 """`Credit`: the fraction of every rate limit that one process may let pass before the group has counted it.
 
 The group is the Raft group that keeps the limits' counters. All processes together get a quarter of each limit. A
-process *claims* its part by holding a lock whose name states the amount. Locks suit this because they expire, work in a
-store at its memory limit, do not show up as keys, and exist in every release. Two rules keep the sum in bounds:
+process *reserves* its part by holding a lock whose name states the amount. Locks suit this because they expire, work in
+a store at its memory limit, do not show up as keys, and exist in every release. Two rules keep the sum in bounds:
 
-- A process uses a larger claim only after it has listed all claims, and only as far as the others leave credit. Of any
-  set of processes, the one that listed last has seen the claims of all the others.
-- A process gives up a claim only after it has stopped using it, and has reported the requests that it let pass under
-  that claim.
+- A process uses a larger reservation only after it has listed all reservations, and only as far as the others leave
+  credit. Of any set of processes, the one that listed last has seen the reservations of all the others.
+- A process gives up a reservation only after it has stopped using it, and has reported the requests that it let pass
+  under that reservation.
 
-Each process aims at an equal part. A newcomer first claims nothing, which signals the others to lower their claims.
-A *grant* (`Grant`) is claimed credit that the process may use now. Amounts are in *units* of 1/16384 of a limit. A
-*review* lists all claims and adjusts this process's claim.
+Each process aims at an equal part. A newcomer first reserves nothing, which signals the others to lower their
+reservations. A *grant* (`Grant`) is reserved credit that the process may use now. Amounts are in *units* of 1/16384 of
+a limit. A *review* lists all reservations and adjusts this process's reservation.
 
 Callers only read the grants and call `want`. Everything else runs on the background thread, with tenure's other tasks.
 """
@@ -37,11 +37,11 @@ if TYPE_CHECKING:
 
     from tenure._api.backend import Backend
 
-__all__ = ["CLAIM", "NO_GRANT", "UNIT_BITS", "Credit", "Grant"]
+__all__ = ["NO_GRANT", "RESERVATION", "UNIT_BITS", "Credit", "Grant"]
 
 logger = get_logger("tenure.limits")
 
-CLAIM = b"\0credit:"  # then the process, the holder and the units
+RESERVATION = b"\0credit:"  # then the process, the holder and the units
 UNIT_BITS = 14  # a unit is a limit divided by 2 to this power
 ALL_UNITS = (1 << UNIT_BITS) // 4
 MAX_UNITS = (1 << UNIT_BITS) // 10 + 1  # of one process: a tenth
@@ -51,7 +51,7 @@ RENEW_S = 8.0  # between two renewals; also the longest time between two reviews
 REVIEW_S = 1.0  # the shortest time between two reviews
 LISTED_PER_S = 16  # a process lists about this many locks a second, so that many processes do not flood the group
 IDLE_S = 30.0  # without requests, after which the credit is released
-MAX_CLAIMS = 2  # remembered beside the one in use; a long outage adds one for each attempt, and they expire
+MAX_RESERVATIONS = 2  # remembered beside the one in use; a long outage adds one for each attempt, and they expire
 NO_CREDIT = "rate limits get no credit, so each request asks the group: %s"
 GRACE_S = 0.05  # for a caller that has read a grant just before it was lowered
 
@@ -82,14 +82,14 @@ class Grant:
 NO_GRANT = Grant(0, 0.0, 0.0, 0)
 
 
-class Claim(NamedTuple):
+class Reservation(NamedTuple):
     name: bytes
     holder: int
     units: int
 
 
 class Credit:
-    """Claims, renews and releases the credit of one store in one process.
+    """Reserves, renews and releases the credit of one store in one process.
 
     Attributes:
         grants: the usable grants, from the oldest and smallest to the newest. Each amount includes the older ones.
@@ -99,8 +99,8 @@ class Credit:
         """`send_counts` sends the counts of all requests that have passed, and returns whether the group has them."""
         self._backend = backend
         self._send_counts = send_counts
-        self._prefix = b"%b%b:" % (CLAIM, os.urandom(8).hex().encode())
-        self._claims: list[Claim] = []  # all that the group may have; the last one is in use
+        self._prefix = b"%b%b:" % (RESERVATION, os.urandom(8).hex().encode())
+        self._reservations: list[Reservation] = []  # all that the group may have; the last one is in use
         self._renewed_at = 0.0
         self._wanted_at = 0.0
         self._task: asyncio.Task[None] | None = None
@@ -110,9 +110,9 @@ class Credit:
     # ------------------------------------------------------------------------------------------------------ any thread
 
     def want(self, now: float) -> None:
-        """Record a request that could use credit. Two such requests within `IDLE_S` make the process claim credit.
+        """Record a request that could use credit. Two such requests within `IDLE_S` make the process reserve credit.
 
-        A single request claims none, since its process may exit without releasing the claim.
+        A single request reserves none, since its process may exit without releasing the reservation.
         """
         last, self._wanted_at = self._wanted_at, now
         if self._task is None and last and now - last < IDLE_S:
@@ -128,7 +128,7 @@ class Credit:
     # ------------------------------------------------------------------------------------------- the background thread
 
     async def close(self) -> None:
-        """Stop using the credit, send the pending counts, and release the claims."""
+        """Stop using the credit, send the pending counts, and release the reservations."""
         self._is_closed = True
         if self._task is not None:
             self._task.cancel()
@@ -157,64 +157,64 @@ class Credit:
             self._task = None
 
     async def _review(self) -> float:
-        """Renew this process's claim, and adjust it towards an equal part of all credit.
+        """Renew this process's reservation, and adjust it towards an equal part of all credit.
 
         Returns the seconds until the next review.
         """
         if self._renewed_at and now_s() - self._renewed_at >= RENEW_S:
             await self._renew()
         if not self._renewed_at:
-            await self._claim(0)
+            await self._reserve(0)
         free, fair, listed = await self._list()
-        claimed = self._claims[-1].units
-        if claimed > fair:
+        reserved = self._reservations[-1].units
+        if reserved > fair:
             self._lower(fair)
             await asyncio.sleep(GRACE_S)
             if await self._send_counts():
-                await self._claim(fair)
-        elif min(free, fair) > claimed * 5 // 4:  # workers come and go, and a small gain is not worth two writes
-            await self._claim(min(free, fair))
+                await self._reserve(fair)
+        elif min(free, fair) > reserved * 5 // 4:  # workers come and go, and a small gain is not worth two writes
+            await self._reserve(min(free, fair))
             free, fair, listed = await self._list()
-        if (units := min(free, fair, self._claims[-1].units)) > self.grants[-1].units:
+        if (units := min(free, fair, self._reservations[-1].units)) > self.grants[-1].units:
             view = await self._backend.fence_async(None)
             grant = Grant(units, now_s(), self._renewed_at + USABLE_S, 0 if view is None else view.version)
             self.grants = (*self.grants, grant)
         return min(RENEW_S, max(REVIEW_S, listed / LISTED_PER_S))
 
     async def _list(self) -> tuple[int, int, int]:
-        """List the claims of all processes.
+        """List the reservations of all processes.
 
         Returns the units that other processes leave free, the units of an equal part, and the number of listed locks.
         """
         try:
-            held = await self._backend.query_async(holders_command(CLAIM, CLAIM[:-1] + b";"), None)
+            held = await self._backend.query_async(holders_command(RESERVATION, RESERVATION[:-1] + b";"), None)
         except InvalidArgument:  # a member of the older release 3757888 can only list all locks
             held = await self._backend.query_async([b"TENURE.LOCKS"], None)
         others: dict[bytes, int] = {}
         for name, *_ in held:
-            if name.startswith(CLAIM) and not name.startswith(self._prefix):
+            if name.startswith(RESERVATION) and not name.startswith(self._prefix):
                 process, units = name[: len(self._prefix)], name.rpartition(b":")[2]
                 if units.isdigit():
                     others[process] = max(others.get(process, 0), int(units))
         return ALL_UNITS - sum(others.values()), min(MAX_UNITS, ALL_UNITS // (len(others) + 1)), len(held)
 
-    async def _claim(self, units: int) -> None:
-        """Replace this process's claim by one of `units`. The new lock is taken before the old one is released."""
+    async def _reserve(self, units: int) -> None:
+        """Replace this process's reservation by one of `units`. The new lock is taken before the old is released."""
         holder = int.from_bytes(os.urandom(8)) >> 1 | 1
-        claim, asked_at = Claim(b"%b%x:%d" % (self._prefix, holder, units), holder, units), now_s()
-        self._claims.insert(0, claim)  # so that it is released even if its answer is lost
-        del self._claims[MAX_CLAIMS:-1]
-        if not await self._send(locks.TAKE, claim):
-            raise Timeout("the claim was withdrawn with its connection")
-        if now_s() >= self._renewed_at + USABLE_S:  # the former claim may have expired first
+        reservation, asked_at = Reservation(b"%b%x:%d" % (self._prefix, holder, units), holder, units), now_s()
+        self._reservations.insert(0, reservation)  # so that it is released even if its answer is lost
+        del self._reservations[MAX_RESERVATIONS:-1]
+        if not await self._send(locks.TAKE, reservation):
+            raise Timeout("the reservation was withdrawn with its connection")
+        if now_s() >= self._renewed_at + USABLE_S:  # the former reservation may have expired first
             self._lower(0)
-        self._claims.append(self._claims.pop(0))
+        self._reservations.append(self._reservations.pop(0))
         self._extend(asked_at)
-        await self._drop_claims(keep=1)
+        await self._drop_reservations(keep=1)
 
     async def _renew(self) -> None:
         asked_at = now_s()
-        if await self._send(locks.KEEP, self._claims[-1]):
+        if await self._send(locks.KEEP, self._reservations[-1]):
             self._extend(asked_at)
         else:
             self._lower(0)
@@ -223,17 +223,19 @@ class Credit:
     async def _release(self) -> None:
         self._lower(0)
         self._renewed_at = 0.0
-        with contextlib.suppress(TenureError):  # the claim expires
+        with contextlib.suppress(TenureError):  # the reservation expires
             if await self._send_counts():
-                await self._drop_claims(keep=0)
+                await self._drop_reservations(keep=0)
 
-    async def _drop_claims(self, keep: int) -> None:
-        while len(self._claims) > keep:
-            await self._send(locks.GIVE_BACK, self._claims[0])
-            del self._claims[0]
+    async def _drop_reservations(self, keep: int) -> None:
+        while len(self._reservations) > keep:
+            await self._send(locks.GIVE_BACK, self._reservations[0])
+            del self._reservations[0]
 
-    async def _send(self, kind: int, claim: Claim) -> int:
-        request = locks.encode(kind, claim.name, claim.holder, 0 if kind == locks.GIVE_BACK else int(TTL_S * 1000))
+    async def _send(self, kind: int, reservation: Reservation) -> int:
+        request = locks.encode(
+            kind, reservation.name, reservation.holder, 0 if kind == locks.GIVE_BACK else int(TTL_S * 1000)
+        )
         return locks.decode(await self._backend.send_async(request, None))
 
     def _extend(self, asked_at: float) -> None:

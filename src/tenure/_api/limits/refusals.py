@@ -19,7 +19,7 @@ from tenure._api.activity import activity_of, count
 from tenure._api.codec import locks
 from tenure._api.holders import notice_request
 from tenure._api.limits.windows import window_ms
-from tenure._api.locks.claims import MAX_NAME
+from tenure._api.locks.acquisitions import MAX_NAME
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.hosts import may_keep_threads

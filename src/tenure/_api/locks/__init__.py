@@ -11,7 +11,7 @@ framework may enter and leave a block in different threads of a pool, and give o
 Callers acquire and release a lock themselves, so a free lock costs two writes and no change of thread. The background
 thread, which runs tenure's own tasks, renews the lock. It also completes a release that a caller could not.
 
-A semaphore is made of locks; see `admission` for its rule, and `lines` for how its callers wait.
+A semaphore is made of locks; see `admission` for its rule, and `waitlists` for how its callers wait.
 """
 
 from tenure._api.locks.faces import AsyncLock, Lock

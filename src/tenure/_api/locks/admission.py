@@ -7,11 +7,11 @@ its permit has seen all the others. Safety rests on that alone. A listing omits 
 its expiry, so the callers' TTLs and delays do not matter. Callers that take their permits together share the listing.
 
 The *queue* is one more lock, whose name ends with the zero byte. Callers that find the semaphore full, or the queue
-taken, wait for that lock; see `lines`.
+taken, wait for that lock; see `waitlists`.
 
-A *claim* is the object for one attempt to hold a lock. A lock's *token* is higher than those of locks that were granted
-earlier. A *listing* is the result of a query for a semaphore's locks. The steps are generators that yield their calls,
-so they are written once for threads and for asyncio.
+An *acquisition* is the object for one attempt to hold a lock. A lock's *token* is higher than those of locks that were
+granted earlier. A *listing* is the result of a query for a semaphore's locks. The steps are generators that yield their
+calls, so they are written once for threads and for asyncio.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 
 from tenure._api.codec import locks
 from tenure._api.holders import held_from, holders_command
-from tenure._api.locks import claims
-from tenure._api.locks.claims import Claim, Terms
+from tenure._api.locks import acquisitions
+from tenure._api.locks.acquisitions import Acquisition, Terms
 from tenure._api.locks.faces import give_back, give_back_async
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.waiters import discard
@@ -90,16 +90,16 @@ class Attempt:
     Give one of its steps to `run` or `run_async`. If they raise, no permit stays held.
 
     Attributes:
-        permits: the claims that are not released yet. After the steps, those of the waiters that may enter.
+        permits: the acquisitions that are not released yet. After the steps, those of the waiters that may enter.
     """
 
-    def __init__(self, waiters: Sequence[Waiter], on_release: Callable[[Claim], object]) -> None:
+    def __init__(self, waiters: Sequence[Waiter], on_release: Callable[[Acquisition], object]) -> None:
         """Any thread calls `on_release`, once a permit has been released or left to expire."""
         self._waiters, self._on_release = waiters, on_release
         self._terms = min((one.terms for one in waiters), key=lambda terms: terms.ttl_ms)
         self._size, self._deadline = waiters[0].size, max(one.deadline for one in waiters)
         self._backend = self._terms.backend
-        self.permits: dict[Waiter, Claim] = {}
+        self.permits: dict[Waiter, Acquisition] = {}
 
     def run(self, steps: Steps[Listing]) -> Listing:
         """Make the calls of `steps`, and return their latest listing."""
@@ -131,7 +131,7 @@ class Attempt:
 
     def look(self) -> Steps[Listing]:
         """List the semaphore, and take nothing."""
-        limit_s = max(0.0, self._deadline - now_s()) + claims.GRACE_S
+        limit_s = max(0.0, self._deadline - now_s()) + acquisitions.GRACE_S
         reply = yield self._backend.query, self._backend.query_async, (listing_command(self._terms), limit_s)
         return listing_from(self._terms, reply)
 
@@ -170,16 +170,16 @@ class Attempt:
             self.permits = {waiter: one for waiter, one in self.permits.items() if one in admitted}
         return seen
 
-    def _new_permit(self, waiter: Waiter) -> Claim:
+    def _new_permit(self, waiter: Waiter) -> Acquisition:
         shared = waiter.terms
         name = b"%b%d:%016x" % (shared.name, self._size, secrets.randbits(64))
         terms = Terms(self._backend, name, shared.ttl_ms / 1000, release_on_death=shared.releases_on_death)
-        self.permits[waiter] = permit = Claim(terms, waiter.block.copy_for(waiter.entry))
+        self.permits[waiter] = permit = Acquisition(terms, waiter.block.copy_for(waiter.entry))
         permit.on_forgotten = self._on_release
         renewals().add(permit)
         return permit
 
-    def _take_again(self, permits: list[Claim]) -> Steps[list[Claim]]:
+    def _take_again(self, permits: list[Acquisition]) -> Steps[list[Acquisition]]:
         """Request `permits` a second time, as a guard against a failover. Returns those that still have their tokens.
 
         This is for stores in which a failover may lose renewals of locks, such as PostgreSQL. After a failover, a
@@ -189,7 +189,7 @@ class Attempt:
         backend, left_s = self._backend, max(0.0, self._deadline - now_s())
         requests = (one.request(locks.TAKE, math.ceil(min(left_s * 1000, locks.FOR_EVER_MS))) for one in permits)
         answers = yield together(
-            [(backend.send, backend.send_async, (one, left_s + claims.GRACE_S)) for one in requests]
+            [(backend.send, backend.send_async, (one, left_s + acquisitions.GRACE_S)) for one in requests]
         )
         return [one for one, answer in zip(permits, answers, strict=True) if locks.decode(answer) == one.token]
 
@@ -201,7 +201,7 @@ class Attempt:
         ends. So a listing that takes less than that margin omits no holder with the same TTL.
         """
         margin_s = self._terms.ttl_ms / 1000 - self._terms.certain_s
-        ends_at = max(self._deadline, now_s()) + claims.GRACE_S
+        ends_at = max(self._deadline, now_s()) + acquisitions.GRACE_S
         while (asked := now_s()) < ends_at:
             seen = yield from self.look()
             if now_s() < asked + margin_s:

@@ -110,7 +110,10 @@ class Block:
         entry.block = self
 
     def copy_for(self, entry: Entry) -> Block:
-        """Return a block of the same caller with only `entry`, for another claim. It never re-enters. Any thread."""
+        """Return a block of the same caller with only `entry`, for another acquisition.
+
+        It never re-enters. Any thread.
+        """
         block = Block.__new__(Block)
         block.caller, block.entries, block._token, block._is_alive = self.caller, {entry: None}, None, self._is_alive
         return block

@@ -1,7 +1,7 @@
 """`Entering`: what a semaphore's caller does in its own thread or task, until it has a permit.
 
 The first few callers of a process make one attempt by themselves, so a semaphore with vacancies costs no change of
-thread. All others, and those that fail, wait in the process's *line*; see `lines`.
+thread. All others, and those that fail, wait on the process's *waitlist*; see `waitlists`.
 """
 
 from __future__ import annotations
@@ -10,17 +10,17 @@ import math
 from typing import TYPE_CHECKING
 
 from tenure._api.locks.admission import Attempt
-from tenure._api.locks.lines import line_of
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.waiters import Waiter, discard
+from tenure._api.locks.waitlists import waitlist_of
 from tenure._api.locks.waits import Wait
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure.errors import Closed, InvalidArgument, LockHeld
 
 if TYPE_CHECKING:
+    from tenure._api.locks.acquisitions import Acquisition, Terms
     from tenure._api.locks.blocks import Entry
-    from tenure._api.locks.claims import Claim, Terms
 
 __all__ = ["Entering"]
 
@@ -41,12 +41,12 @@ class Entering:
         self._begin(restarts=0)
 
     def _begin(self, restarts: int) -> None:
-        self._line = line_of(self._terms)
+        self._waitlist = waitlist_of(self._terms)
         self._waiter = Waiter(self._terms, self._size, self._entry, self._deadline, restarts)
-        self._attempt = Attempt([self._waiter], self._line.note_release)
+        self._attempt = Attempt([self._waiter], self._waitlist.note_release)
 
-    def run(self) -> Claim:
-        """Wait for a permit and return its claim. Raises `LockHeld` at the deadline."""
+    def run(self) -> Acquisition:
+        """Wait for a permit and return its acquisition. Raises `LockHeld` at the deadline."""
         try:
             with Wait(self._terms):
                 self._terms.backend.attach()
@@ -56,7 +56,7 @@ class Entering:
                     if (permit := self._own_permit()) is None and self._stops_tasks():
                         raise (InvalidArgument if self._deadline == math.inf else LockHeld)(BLOCKS_ITS_HOLDERS)
                 while permit is None:
-                    self._line.join(self._waiter)
+                    self._waitlist.join(self._waiter)
                     background().wait_for(self._waiter.notifier, self._waiter.is_answered)
                     permit = self._collect()
                 return self._succeed(permit)
@@ -64,7 +64,7 @@ class Entering:
             self._fail()
             raise
 
-    async def run_async(self) -> Claim:
+    async def run_async(self) -> Acquisition:
         """The asyncio form of `run`."""
         try:
             with Wait(self._terms):
@@ -74,7 +74,7 @@ class Entering:
                     await self._attempt.run_async(self._attempt.take_if_vacant())
                     permit = self._own_permit()
                 while permit is None:
-                    self._line.join(self._waiter)
+                    self._waitlist.join(self._waiter)
                     await background().wait_for_async(self._waiter.notifier, self._waiter.is_answered)
                     permit = self._collect()
                 return self._succeed(permit)
@@ -83,10 +83,10 @@ class Entering:
             raise
 
     def _may_try(self) -> bool:
-        line = self._line
-        if line.waiting or len(line.trying) >= min(self._size, MAX_TRYING):
+        waitlist = self._waitlist
+        if waitlist.waiting or len(waitlist.trying) >= min(self._size, MAX_TRYING):
             return False
-        line.trying[self._waiter] = None
+        waitlist.trying[self._waiter] = None
         return True
 
     def _stops_tasks(self) -> bool:
@@ -94,22 +94,27 @@ class Entering:
         caller, terms = self._waiter.block.caller, self._terms
         permits = [
             one.block
-            for one in dict(renewals().claims)
+            for one in dict(renewals().acquisitions)
             if one.block.caller.thread == caller.thread and one.terms.backend is terms.backend
             if one.terms.family == terms.family and one.terms.name != terms.name and not one.is_over()
         ]
         stopped = sum(not caller.is_like(block.caller) and block.needs_thread_of(caller) for block in permits)
-        return stopped >= self._size or any(one.block.needs_thread_of(caller) for one in dict(self._line.waiting_tasks))
+        return stopped >= self._size or any(
+            one.block.needs_thread_of(caller) for one in dict(self._waitlist.waiting_tasks)
+        )
 
-    def _own_permit(self) -> Claim | None:
+    def _own_permit(self) -> Acquisition | None:
         """Return the permit of the caller's own attempt. Raises `LockHeld` if there is none and no time to wait."""
         permit = self._attempt.permits.get(self._waiter)
         if permit is None and now_s() >= self._deadline:
             raise self._terms.held()
         return permit
 
-    def _collect(self) -> Claim | None:
-        """Return the permit that the line has taken, or raise its error. None: the caller has hung; it begins again."""
+    def _collect(self) -> Acquisition | None:
+        """Return the permit that the waitlist has taken, or raise its error.
+
+        None: the caller has hung; it begins again.
+        """
         outcome = self._waiter.collect()
         if isinstance(outcome, Exception):
             self._waiter.outcome = None  # the error would refer to itself through its traceback
@@ -122,17 +127,17 @@ class Entering:
             raise renewals().refusal()
         if outcome is not None and not outcome.is_lost():
             return outcome
-        self._line.withdraw(self._waiter)
+        self._waitlist.withdraw(self._waiter)
         self._begin(self._waiter.restarts + 1)
         return None
 
-    def _succeed(self, permit: Claim) -> Claim:
+    def _succeed(self, permit: Acquisition) -> Acquisition:
         self._entry.block = permit.block
-        self._line.forget(self._waiter)
+        self._waitlist.forget(self._waiter)
         return permit
 
     def _fail(self) -> None:
         for permit in self._attempt.permits.values():
             discard(permit)
-        self._line.withdraw(self._waiter)
+        self._waitlist.withdraw(self._waiter)
         self._entry.exit = None

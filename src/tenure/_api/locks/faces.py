@@ -1,8 +1,8 @@
 """`Lock` and `AsyncLock`: the lock objects that users enter.
 
 An *entry* is one `with` or `acquire`, and a *block* is the code that runs while the lock is held. Each entry that is
-not nested makes its own *claim*, the object for one attempt to hold the lock. The *group* is the Raft group that grants
-the lock. `Renewals` renews the claims on the background thread, which runs tenure's own tasks.
+not nested makes its own *acquisition*, the object for one attempt to hold the lock. The *group* is the Raft group that
+grants the lock. `Renewals` renews the acquisitions on the background thread, which runs tenure's own tasks.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from tenure._api import problems, spans
 from tenure._api.backend import backend_of
 from tenure._api.codec import locks
 from tenure._api.holders import holders_command, owner_from
+from tenure._api.locks.acquisitions import Acquisition, AsyncLoss, Loss, Terms, logger
 from tenure._api.locks.blocks import Block, Caller, Entry, ExitOfBlock
-from tenure._api.locks.claims import AsyncLoss, Claim, Loss, Terms, logger
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.revocation import revoke, revoke_async
 from tenure._api.locks.waits import Wait
@@ -53,12 +53,13 @@ NOT_HELD = "this lock object is not held: call `release` once for each `acquire`
 class LockObject(Generic[L]):
     """The base of `Lock` and `AsyncLock`. Any thread may use it, and a caller may be interrupted anywhere.
 
-    The claims of one object form a chain. A claim that the group has granted is appended, by one atomic `setdefault`,
-    if the previous claim is over. So the object admits one block at a time, even after a lock was lost. While such a
-    block still runs, a waiter releases its grant, so that other clients can enter, and asks again after the block.
+    The acquisitions of one object form a chain. An acquisition that the group has granted is appended, by one atomic
+    `setdefault`, if the previous acquisition is over. So the object admits one block at a time, even after a lock was
+    lost. While such a block still runs, a waiter releases its grant, so that other clients can enter, and asks again
+    after the block.
     """
 
-    _new_loss: Callable[[Terms, Claim | None], L]
+    _new_loss: Callable[[Terms, Acquisition | None], L]
 
     def __init__(
         self,
@@ -71,9 +72,9 @@ class LockObject(Generic[L]):
     ) -> None:
         self._terms = Terms(backend_of(coordinator), name, ttl, release_on_death=release_on_death)
         self._timeout_s = math.inf if timeout is None else as_seconds("timeout", timeout)
-        self._link: dict[None, Claim] = {}  # a link of the chain, with the latest claim or an earlier one
+        self._link: dict[None, Acquisition] = {}  # a link of the chain, with the latest acquisition or an earlier one
         self._expected: dict[int, Entry] = {}  # by the frame whose `with` has looked up its exit
-        self._losses: dict[Claim | None, L] = {}
+        self._losses: dict[Acquisition | None, L] = {}
 
     @property
     def token(self) -> int:
@@ -82,22 +83,24 @@ class LockObject(Generic[L]):
         It is higher than the token of every earlier holder. Send it with requests to other systems, so that they can
         refuse the late requests of a holder that has lost the lock.
         """
-        return 0 if (claim := self._latest()) is None else claim.token
+        return 0 if (acquisition := self._latest()) is None else acquisition.token
 
     @property
     def holder(self) -> str:
         """The random id under which the admin page lists this object's latest acquisition."""
-        return f"{0 if (claim := self._latest()) is None else claim.holder:016x}"
+        return f"{0 if (acquisition := self._latest()) is None else acquisition.holder:016x}"
 
     def _loss(self) -> L:
-        claim = self._latest()
-        return self._losses.get(claim) or self._losses.setdefault(claim, self._new_loss(self._terms, claim))
+        acquisition = self._latest()
+        return self._losses.get(acquisition) or self._losses.setdefault(
+            acquisition, self._new_loss(self._terms, acquisition)
+        )
 
-    def _latest(self) -> Claim | None:
-        claim = self._link.get(None)
-        while claim is not None and claim.successor:
-            claim = claim.successor[None]
-        return claim
+    def _latest(self) -> Acquisition | None:
+        acquisition = self._link.get(None)
+        while acquisition is not None and acquisition.successor:
+            acquisition = acquisition.successor[None]
+        return acquisition
 
     def _question(self) -> list[bytes]:
         return holders_command(self._terms.name, self._terms.name + b"\0")
@@ -115,8 +118,8 @@ class LockObject(Generic[L]):
     def _deadline(self, timeout: Duration | None) -> float:
         return now_s() + (self._timeout_s if timeout is None else as_seconds("timeout", timeout))
 
-    def _new_claim(self, entry: Entry, deadline: float, *, reenters: bool, blocks: bool) -> Claim | None:
-        """Return a new claim for `entry`, or None if the caller is inside this lock and has re-entered it."""
+    def _new_acquisition(self, entry: Entry, deadline: float, *, reenters: bool, blocks: bool) -> Acquisition | None:
+        """Return a new acquisition for `entry`, or None if the caller is inside this lock and has re-entered it."""
         terms = self._terms
         terms.backend.attach()
         own = self._latest()
@@ -132,10 +135,12 @@ class LockObject(Generic[L]):
         elif (other := renewals().holding.get((terms.backend, terms.name))) is not None and not other.is_over():
             caller = Caller()
             self._check_wait(other, caller, deadline, is_inside=other.block.has_inside(caller), blocks=blocks)
-        return Claim(terms, Block(entry, reenters=reenters))
+        return Acquisition(terms, Block(entry, reenters=reenters))
 
-    def _check_wait(self, holder: Claim, caller: Caller, deadline: float, *, is_inside: bool, blocks: bool) -> None:
-        """Guard against a deadlock with `holder`, a claim of this process that has the lock.
+    def _check_wait(
+        self, holder: Acquisition, caller: Caller, deadline: float, *, is_inside: bool, blocks: bool
+    ) -> None:
+        """Guard against a deadlock with `holder`, an acquisition of this process that has the lock.
 
         Warn if the caller is about to wait for itself. Raise if it would block the thread that the holder's task needs.
         """
@@ -149,57 +154,57 @@ class LockObject(Generic[L]):
         elif blocks and block.needs_thread_of(caller):
             raise InvalidArgument(BLOCKS_ITS_HOLDER) if deadline == math.inf else LockHeld(BLOCKS_ITS_HOLDER)
 
-    def _keep(self, claim: Claim) -> bool:
-        """Begin the block of a granted claim. False: the previous block still runs, so release the grant."""
-        renewals().keep(claim)
-        if self._admit(claim):
+    def _keep(self, acquisition: Acquisition) -> bool:
+        """Begin the block of a granted acquisition. False: the previous block still runs, so release the grant."""
+        renewals().keep(acquisition)
+        if self._admit(acquisition):
             return True
-        claim.until = 0.0
-        claim.block.entries.clear()
+        acquisition.until = 0.0
+        acquisition.block.entries.clear()
         return False
 
-    def _admit(self, claim: Claim) -> bool:
-        """Make a granted claim the current one, unless the previous block still runs. Returns whether it is current."""
+    def _admit(self, acquisition: Acquisition) -> bool:
+        """Make a granted acquisition the current one, unless the previous block still runs. Returns whether it is."""
         last = self._latest()
         link = self._link if last is None else last.successor
-        if (last is not None and not last.is_over()) or link.setdefault(None, claim) is not claim:
-            return last is claim
+        if (last is not None and not last.is_over()) or link.setdefault(None, acquisition) is not acquisition:
+            return last is acquisition
         self._link = link
         if self._losses:
             early = self._losses.get(None)  # the program has read `lost` before the first block
             if early is not None:
-                early.claim = claim
-            self._losses = {} if early is None else {claim: early}
+                early.acquisition = acquisition
+            self._losses = {} if early is None else {acquisition: early}
         return True
 
     def _is_vacant(self) -> bool:
         return (last := self._latest()) is None or last.is_over()
 
-    def _fail(self, claim: Claim, entry: Entry, error: BaseException) -> None:
-        renewals().abandon(claim)
+    def _fail(self, acquisition: Acquisition, entry: Entry, error: BaseException) -> None:
+        renewals().abandon(acquisition)
         entry.exit = None
-        if claim.is_unwanted and isinstance(error, LockHeld):  # closing has taken it out of the queue
+        if acquisition.is_unwanted and isinstance(error, LockHeld):  # closing has taken it out of the queue
             raise renewals().refusal() from None
 
     # --------------------------------------------------------------------------------------------------------- leaving
 
-    def _ended_claim(self, entry: Entry | None) -> Claim | None:
-        """End an entry. Returns the claim if this was its last entry, so that the caller must release the lock."""
-        claim = self._latest()
-        if claim is None or not claim.here[0]:  # the parent process keeps an inherited one
+    def _ended_acquisition(self, entry: Entry | None) -> Acquisition | None:
+        """End an entry. Returns the acquisition if this was its last entry: the caller must then release the lock."""
+        acquisition = self._latest()
+        if acquisition is None or not acquisition.here[0]:  # the parent process keeps an inherited one
             return None
         if entry is not None and entry.block is None:  # a subclass has called `__enter__`
             entry.exit, entry = None, None
-        if is_last := claim.block.remove(entry):
-            claim.end()
-        elif entry is not None and claim.block.continues(entry.block):
+        if is_last := acquisition.block.remove(entry):
+            acquisition.end()
+        elif entry is not None and acquisition.block.continues(entry.block):
             logger.warning("%s %s", self._terms, ACQUIRED_INSIDE)
         if entry is not None:
             entry.exit = None  # its callback would wake the background thread
-        return claim if is_last else None
+        return acquisition if is_last else None
 
     def _check_held(self) -> None:
-        if (claim := self._latest()) is None or not claim.block.is_open():
+        if (acquisition := self._latest()) is None or not acquisition.block.is_open():
             raise InvalidArgument(NOT_HELD)
 
 
@@ -306,26 +311,26 @@ class Lock(LockObject[Loss]):
         __exit__ = ExitOfBlock(__exit__)
 
     def _enter(self, entry: Entry, deadline: float, *, reenters: bool) -> None:
-        if (claim := self._new_claim(entry, deadline, reenters=reenters, blocks=True)) is None:
+        if (acquisition := self._new_acquisition(entry, deadline, reenters=reenters, blocks=True)) is None:
             return
         try:
             keeper = renewals()
-            keeper.add(claim)
+            keeper.add(acquisition)
             with Wait(self._terms):
-                claim.take(deadline)
-                while not self._keep(claim):
-                    give_back(claim)
+                acquisition.take(deadline)
+                while not self._keep(acquisition):
+                    give_back(acquisition)
                     if not self._terms.notifier.wait_for(self._is_vacant, deadline - now_s()):
                         raise self._terms.held()
-                    keeper.add(claim := Claim(self._terms, Block(entry, reenters=reenters)))
-                    claim.take(deadline)
+                    keeper.add(acquisition := Acquisition(self._terms, Block(entry, reenters=reenters)))
+                    acquisition.take(deadline)
         except BaseException as error:
-            self._fail(claim, entry, error)
+            self._fail(acquisition, entry, error)
             raise
 
     def _leave(self, entry: Entry | None, *exc_info: Any) -> None:
         try:
-            give_back(self._ended_claim(entry))
+            give_back(self._ended_acquisition(entry))
         except BaseException:
             renewals().look_soon()
             raise
@@ -393,21 +398,21 @@ class AsyncLock(LockObject[AsyncLoss]):
         __aexit__ = ExitOfBlock(__aexit__)
 
     async def _enter(self, entry: Entry, deadline: float, *, reenters: bool) -> None:
-        if (claim := self._new_claim(entry, deadline, reenters=reenters, blocks=False)) is None:
+        if (acquisition := self._new_acquisition(entry, deadline, reenters=reenters, blocks=False)) is None:
             return
         try:
             keeper = renewals()
-            keeper.add(claim)
+            keeper.add(acquisition)
             with Wait(self._terms):
-                await claim.take_async(deadline)
-                while not self._keep(claim):
-                    await give_back_async(claim)
+                await acquisition.take_async(deadline)
+                while not self._keep(acquisition):
+                    await give_back_async(acquisition)
                     if not await self._terms.notifier.wait_for_async(self._is_vacant, deadline - now_s()):
                         raise self._terms.held()
-                    keeper.add(claim := Claim(self._terms, Block(entry, reenters=reenters)))
-                    await claim.take_async(deadline)
+                    keeper.add(acquisition := Acquisition(self._terms, Block(entry, reenters=reenters)))
+                    await acquisition.take_async(deadline)
         except BaseException as error:
-            self._fail(claim, entry, error)
+            self._fail(acquisition, entry, error)
             raise
 
     def _leave(self, entry: Entry | None, kind: object = None, *exc_info: Any) -> Awaitable[None]:
@@ -418,11 +423,11 @@ class AsyncLock(LockObject[AsyncLoss]):
         """
         keeper = renewals()
         try:
-            claim = self._ended_claim(entry)
-            if claim is not None and (kind is GeneratorExit or not claim.may_be_held):
+            acquisition = self._ended_acquisition(entry)
+            if acquisition is not None and (kind is GeneratorExit or not acquisition.may_be_held):
                 keeper.look_soon()  # a coroutine that the collector closes cannot wait
-                claim = None
-            return give_back_async(claim)
+                acquisition = None
+            return give_back_async(acquisition)
         except BaseException:
             keeper.look_soon()
             raise
@@ -431,37 +436,39 @@ class AsyncLock(LockObject[AsyncLoss]):
 complete_docstrings(AsyncLock, Lock)
 
 
-def give_back(claim: Claim | None) -> None:
-    """Release a claim whose block has ended. The background thread takes over if that fails."""
-    if claim is None:
+def give_back(acquisition: Acquisition | None) -> None:
+    """Release an acquisition whose block has ended. The background thread takes over if that fails."""
+    if acquisition is None:
         return
     keeper = renewals()
-    if not claim.may_be_held or not may_wait():
+    if not acquisition.may_be_held or not may_wait():
         keeper.look_soon()
         return
     try:
-        spans.send(claim.terms.backend, claim.request(locks.GIVE_BACK), min(claim.leave_s, LEAVING_S))
-        keeper.forget(claim)
+        spans.send(acquisition.terms.backend, acquisition.request(locks.GIVE_BACK), min(acquisition.leave_s, LEAVING_S))
+        keeper.forget(acquisition)
     except TenureError:
-        keeper.release_later(claim)
+        keeper.release_later(acquisition)
     except BaseException:
         keeper.look_soon()
         raise
 
 
-async def give_back_async(claim: Claim | None) -> None:
+async def give_back_async(acquisition: Acquisition | None) -> None:
     """The asyncio form of `give_back`."""
-    if claim is None:
+    if acquisition is None:
         return
     keeper = renewals()
-    if not claim.may_be_held:
+    if not acquisition.may_be_held:
         keeper.look_soon()
         return
     try:
-        await spans.send_async(claim.terms.backend, claim.request(locks.GIVE_BACK), min(claim.leave_s, LEAVING_S))
-        keeper.forget(claim)
+        await spans.send_async(
+            acquisition.terms.backend, acquisition.request(locks.GIVE_BACK), min(acquisition.leave_s, LEAVING_S)
+        )
+        keeper.forget(acquisition)
     except TenureError:
-        keeper.release_later(claim)
+        keeper.release_later(acquisition)
     except BaseException:
         keeper.look_soon()
         raise

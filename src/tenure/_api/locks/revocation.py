@@ -12,7 +12,7 @@ from tenure._api import spans
 from tenure._api.codec import locks
 from tenure._api.commands import deadline_of, left_of
 from tenure._api.holders import holders_command, owner_from
-from tenure._api.locks.claims import DISMISSED, refuses_notes
+from tenure._api.locks.acquisitions import DISMISSED, refuses_notes
 from tenure.config import refuse
 from tenure.errors import InvalidArgument, Refused, TenureError
 

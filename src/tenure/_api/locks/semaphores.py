@@ -1,8 +1,8 @@
 """`Semaphore` and `AsyncSemaphore`: the semaphore objects that users enter.
 
 Each *entry* (one `with` or `acquire`) gets its own *permit*, which is a lock; `Entering` acquires it from the Raft
-group. A *claim* is the object for one attempt to hold such a lock, and its *block* is the code that runs under the
-permit.
+group. An *acquisition* is the object for one attempt to hold such a lock, and its *block* is the code that runs under
+the permit.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 from tenure._api import spans
 from tenure._api.commands import deadline_of, left_of
 from tenure._api.holders import owner_of
+from tenure._api.locks.acquisitions import SEMAPHORE, AsyncLoss, Loss, Terms
 from tenure._api.locks.admission import listing_command, listing_from
 from tenure._api.locks.blocks import Caller, Entry, ExitOfBlock
-from tenure._api.locks.claims import SEMAPHORE, AsyncLoss, Loss, Terms
 from tenure._api.locks.entering import Entering
 from tenure._api.locks.faces import check_decorated, give_back, give_back_async
 from tenure._api.locks.renewals import renewals
@@ -35,8 +35,8 @@ if TYPE_CHECKING:
 
     from tenure._api.backend import Backend
     from tenure._api.holders import Held, LockOwner
+    from tenure._api.locks.acquisitions import Acquisition
     from tenure._api.locks.blocks import Block
-    from tenure._api.locks.claims import Claim
     from tenure.config import Duration
 
 __all__ = ["AsyncPermit", "AsyncSemaphore", "Permit", "Semaphore"]
@@ -61,7 +61,7 @@ class SemaphoreObject:
         self._size = checked_size(size)
         self._timeout_s = math.inf if timeout is None else as_seconds("timeout", timeout)
         self._expected: dict[int, Entry] = {}  # by the frame whose `with` has looked up its exit
-        self._held: dict[Block | None, Claim] = {}  # the caller that removes a claim ends it
+        self._held: dict[Block | None, Acquisition] = {}  # the caller that removes an acquisition ends it
 
     def _expect(self, frame: int, entry: Entry, leave: object) -> None:
         entry.exit = weakref.ref(leave, renewals().look_soon)
@@ -72,15 +72,15 @@ class SemaphoreObject:
         deadline = now_s() + (self._timeout_s if timeout is None else as_seconds("timeout", timeout))
         return Entering(self._terms, self._size, entry if entry is not None and entry.is_open() else Entry(), deadline)
 
-    def _note(self, claim: Claim) -> Claim:
+    def _note(self, acquisition: Acquisition) -> Acquisition:
         for block in dict(self._held):
             if block is not None and not block.is_open():  # its exit was interrupted
                 self._held.pop(block, None)
-        self._held[claim.block] = claim
-        return claim
+        self._held[acquisition.block] = acquisition
+        return acquisition
 
-    def _pop(self, entry: Entry | None) -> Claim | None:
-        """Remove and return the claim of the permit to release, or None if there is none.
+    def _pop(self, entry: Entry | None) -> Acquisition | None:
+        """Remove and return the acquisition of the permit to release, or None if there is none.
 
         A `with` statement's `entry` names its permit. Otherwise this is the latest permit that the caller has acquired,
         or else the oldest that another caller has acquired.
@@ -90,8 +90,8 @@ class SemaphoreObject:
         caller = Caller()
         blocks = [one for one in dict(self._held) if one is not None and one.has_no_with()]
         for block in [*(one for one in reversed(blocks) if caller.is_like(one.caller)), *blocks]:
-            if (claim := self._held.pop(block, None)) is not None:
-                return claim
+            if (acquisition := self._held.pop(block, None)) is not None:
+                return acquisition
         return None
 
 
@@ -101,37 +101,37 @@ def checked_size(size: object) -> int:
     return size
 
 
-def required(claim: Claim | None) -> Claim:
-    if claim is None:
+def required(acquisition: Acquisition | None) -> Acquisition:
+    if acquisition is None:
         raise InvalidArgument(NOT_HELD)
-    return claim
+    return acquisition
 
 
-def end(claim: Claim | None) -> Claim | None:
-    """End a permit's block. Returns the claim if the caller must release the permit."""
-    if claim is None or not claim.here[0]:  # the parent process keeps an inherited one
+def end(acquisition: Acquisition | None) -> Acquisition | None:
+    """End a permit's block. Returns the acquisition if the caller must release the permit."""
+    if acquisition is None or not acquisition.here[0]:  # the parent process keeps an inherited one
         return None
-    entries = dict(claim.block.entries)
-    claim.block.entries.clear()
-    claim.end()
+    entries = dict(acquisition.block.entries)
+    acquisition.block.entries.clear()
+    acquisition.end()
     for entry in entries:
         entry.exit = None  # its callback would wake the background thread
-    return claim
+    return acquisition
 
 
 class PermitObject:
     """The base of `Permit` and `AsyncPermit`."""
 
-    def __init__(self, semaphore: SemaphoreObject, claim: Claim) -> None:
-        self._semaphore, self._claim = semaphore, semaphore._note(claim)
+    def __init__(self, semaphore: SemaphoreObject, acquisition: Acquisition) -> None:
+        self._semaphore, self._acquisition = semaphore, semaphore._note(acquisition)
 
     @property
     def token(self) -> int:
         """The permit's unique token. Unlike with a lock's fencing token, holders of lower ones may still be valid."""
-        return self._claim.token
+        return self._acquisition.token
 
-    def _end(self) -> Claim | None:
-        return end(required(self._semaphore._held.pop(self._claim.block, None)))
+    def _end(self) -> Acquisition | None:
+        return end(required(self._semaphore._held.pop(self._acquisition.block, None)))
 
 
 class Permit(PermitObject):
@@ -141,7 +141,7 @@ class Permit(PermitObject):
         lost: an event that is set once another client may have this share, although it was not released.
     """
 
-    def __init__(self, semaphore: SemaphoreObject, claim: Claim) -> None:
+    def __init__(self, semaphore: SemaphoreObject, claim: Acquisition) -> None:  # releases have this signature
         self.lost: threading.Event = Loss(claim.terms, claim)
         super().__init__(semaphore, claim)
 
@@ -157,7 +157,7 @@ class AsyncPermit(PermitObject):
         lost: an event that is set once another client may have this share, although it was not released.
     """
 
-    def __init__(self, semaphore: SemaphoreObject, claim: Claim) -> None:
+    def __init__(self, semaphore: SemaphoreObject, claim: Acquisition) -> None:  # releases have this signature
         self.lost: asyncio.Event = AsyncLoss(claim.terms, claim)
         super().__init__(semaphore, claim)
 
@@ -327,11 +327,11 @@ class AsyncSemaphore(SemaphoreObject):
         the interpreter does that before it awaits the result.
         """
         try:
-            claim = end(self._pop(entry))
+            acquisition = end(self._pop(entry))
             if kind is GeneratorExit:
                 renewals().look_soon()  # a coroutine that the collector closes cannot wait
-                claim = None
-            return give_back_async(claim)
+                acquisition = None
+            return give_back_async(acquisition)
         except BaseException:
             renewals().look_soon()
             raise

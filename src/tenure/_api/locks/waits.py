@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._api import spans
 from tenure._api.activity import activity_of, count
-from tenure._api.locks.claims import described
+from tenure._api.locks.acquisitions import described
 from tenure._process.clock import now_s
 from tenure.errors import LockHeld
 
 if TYPE_CHECKING:
-    from tenure._api.locks.claims import Terms
+    from tenure._api.locks.acquisitions import Terms
 
 __all__ = ["Wait"]
 

@@ -18,8 +18,10 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from tenure._api import spans
 from tenure._process import ending
+from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import this_process
+from tenure._process.lifespans import lifespans
 from tenure.errors import Closed, InvalidArgument
 
 if TYPE_CHECKING:
@@ -95,6 +97,7 @@ class Job:
         self._limit_s = None if limit_s == math.inf else limit_s
         self._here = this_process().here
         self._began_before_exit = not ending.prepare().has_begun
+        self._began_at = now_s()
 
     def __call__(self) -> Outcome:
         """Call the function, wait until it has ended, and return the outcome. Its exceptions are logged."""
@@ -118,10 +121,13 @@ class Job:
             return Outcome("failed", failure_text(error))
 
     def _was_broken_by_exit(self, error: BaseException | None) -> bool:
-        """Whether the interpreter's exit, and not the function itself, has caused `error`.
+        """Whether the exit, and not the function itself, has caused `error`.
 
-        Once the main thread has ended, Python refuses new work in thread pools, and later also new threads.
+        Once the main thread has ended, Python refuses new work in thread pools, and later also new threads. A
+        server ends the application's lifespan even earlier. Any error may follow from that, as from a closed database.
         """
+        if lifespans().has_stopped_since(self._began_at):
+            return True
         if not (self._began_before_exit and ending.prepare().has_begun):
             return False
         for _ in range(10):  # libraries wrap errors

@@ -26,8 +26,8 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._api import problems, reads
 from tenure._api.codec import locks
+from tenure._api.locks.acquisitions import Acquisition, Loss, Terms
 from tenure._api.locks.blocks import Block, Entry
-from tenure._api.locks.claims import Claim, Loss, Terms
 from tenure._api.locks.renewals import renewals
 from tenure._api.schedules.jobs import Job, Outcome, Run, logger
 from tenure._api.schedules.records import Record, read_record, replace_record
@@ -38,7 +38,9 @@ from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure._process.greenlets import gevent_monkey
-from tenure._process.hosts import is_main_process, is_supervisor, still_runs, workers_repeat_this
+from tenure._process.hosts import is_main_process, still_runs
+from tenure._process.lifespans import lifespans
+from tenure._process.supervision import supervisor
 from tenure._process.waiting import Flag, Notifier
 from tenure.errors import Closed, LockHeld, TenureError
 
@@ -62,6 +64,11 @@ ADVICE = "A long job needs a process that stays, such as `tenure run-schedules`"
 HUB_S = 10.0  # after which a hub of gevent that runs no greenlet is reported
 
 first_declaration = PerProcess(now_s).get
+
+
+def is_ending() -> bool:
+    """Whether no run may begin now, because the program or its server may be about to end."""
+    return ending.prepare().is_pausing() or lifespans().is_stopping()
 
 
 class Runner:
@@ -97,7 +104,6 @@ class Runner:
         self._declared_at = now_s()
         self.settled_at = first_declaration() + SETTLING_S if settled_at is None else settled_at
         self._is_for_celery_children = loop is None and not celery_pool.has_started()
-        self._is_for_spawned_workers = workers_repeat_this()
         self._reports = Reports(backend, plan)
         self._probe: asyncio.Task[None] | None = None
         self._admitted_at = math.inf  # since when the runner may start runs
@@ -218,9 +224,13 @@ class Runner:
         """Return the seconds for which to leave the runs to other processes, or 0 if this process can start one now."""
         if is_main_process():  # the program has started gunicorn after its declarations
             return MAX_SLEEP_S
-        if self._is_for_spawned_workers and is_supervisor():
-            return RETRY_S  # it may still turn out to serve by itself
-        if ending.prepare().is_pausing() or (self._loop is not None and not self._loop.is_running()):
+        is_early = supervisor().awaits_workers()  # first, since the report that ends the wait may name this schedule
+        if supervisor().leaves_to_workers(self.plan.name):
+            return RETRY_S  # the program may go on after its server
+        if is_early or lifespans().is_starting():
+            self._admitted_at = now_s()  # so that this wait makes no run late
+            return RETRY_S / 2
+        if is_ending() or (self._loop is not None and not self._loop.is_running()):
             return RETRY_S
         if self._is_for_celery_children and celery_pool.leaves_runs_to_children():
             return MAX_SLEEP_S if celery_pool.has_started() else RETRY_S
@@ -305,29 +315,31 @@ class Runner:
         """
         if len(self._overdue) >= MAX_OVERDUE:
             raise TenureError(f"{MAX_OVERDUE} runs in this process have not returned: restart it, and mend the job")
-        keeper, claim = (
+        keeper, acquisition = (
             renewals(),
-            Claim(Terms(self._backend, self.plan.key, self.plan.ttl), Block(Entry(), reenters=False)),
+            Acquisition(Terms(self._backend, self.plan.key, self.plan.ttl), Block(Entry(), reenters=False)),
         )
         self._is_competing = True
         try:
-            keeper.add(claim)
-            await claim.take_async(now_s())
-            keeper.keep(claim)
+            keeper.add(acquisition)
+            await acquisition.take_async(now_s())
+            keeper.keep(acquisition)
             try:
                 if wanted.attempt - wanted.handed_back > self.plan.attempts:
                     await self._give_up(seen, wanted)
                     return 0.0
-                return await self._attempt(seen, replace(wanted, token=claim.token), request, claim, on_start)
+                return await self._attempt(
+                    seen, replace(wanted, token=acquisition.token), request, acquisition, on_start
+                )
             finally:
-                claim.end()
+                acquisition.end()
                 with contextlib.suppress(TenureError):  # then `abandon` goes on trying
-                    await self._backend.send_async(claim.request(locks.GIVE_BACK), claim.leave_s)
-                    claim.may_be_held = False
+                    await self._backend.send_async(acquisition.request(locks.GIVE_BACK), acquisition.leave_s)
+                    acquisition.may_be_held = False
         except LockHeld:
             return RETRY_S
         finally:
-            keeper.abandon(claim)
+            keeper.abandon(acquisition)
             self._is_competing = False
             self.idle.notify()
 
@@ -344,15 +356,21 @@ class Runner:
             problems.log(logger, logging.WARNING, text, self.plan.name, date_of(last.due_ms, self.plan.zone), cause)
 
     async def _attempt(
-        self, seen: bytes, record: Record, request: bytes | None, claim: Claim, on_start: Callable[[], None]
+        self, seen: bytes, record: Record, request: bytes | None, acquisition: Acquisition, on_start: Callable[[], None]
     ) -> float:
         plan = self.plan
-        if not self.is_wanted() or ending.prepare().is_pausing():
+        if not self.is_wanted() or is_ending():
             return 0.0
         written = await replace_record(self._backend, plan.key, seen, record, dropping=request)
-        if written is None or claim.is_lost():
+        if written is None or acquisition.is_lost():
             return 0.0
-        run = Run(date_of(record.due_ms, plan.zone), record.attempt, record.token, Loss(claim.terms, claim), Flag())
+        run = Run(
+            date_of(record.due_ms, plan.zone),
+            record.attempt,
+            record.token,
+            Loss(acquisition.terms, acquisition),
+            Flag(),
+        )
         on_start()
         began = now_s()
         try:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from datetime import datetime  # noqa: TC003 - `LastRun` resolves its annotations
 from functools import partial, update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar
+from weakref import WeakKeyDictionary, WeakSet
 
 from tenure._api import commands, reads, spans
 from tenure._api.schedules.jobs import Run, caller_of, logger
@@ -26,14 +27,17 @@ from tenure._compat.pickles import pickled_as_part_of
 from tenure._process import ending
 from tenure._process.background import background
 from tenure._process.clock import now_s
+from tenure._process.forks import PerProcess
 from tenure._process.greenlets import note_hub
 from tenure._process.hosts import has_threads, is_main_process, loading_module
+from tenure._process.supervision import report_to_parent, supervisor
 from tenure.errors import InvalidArgument, TenureError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._api.backend import Backend
+    from tenure._api.schedules.origins import Origin
     from tenure._api.schedules.plans import Plan
 
 __all__ = ["LastRun", "Run", "Schedule", "Scheduler"]
@@ -42,6 +46,14 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 REQUESTS_S = 3.0  # between two looks for runs that other processes have asked for
+
+of_scripts: WeakKeyDictionary[Schedule[Any, Any], Origin] = WeakKeyDictionary()
+schedulers: PerProcess[WeakSet[Scheduler]] = PerProcess(WeakSet)
+
+
+def names_taken() -> list[str]:
+    """Return the names of the schedules in which this process takes part, in all of its stores."""
+    return sorted({name for one in schedulers.get().copy() for name in one.started()}) if takes_part() else []
 
 
 @pickled_as_part_of("tenure.coordinator")
@@ -75,7 +87,16 @@ class Schedule(Generic[P, R]):
         self._on_loop = on_loop
         self._function = function
         self._call = caller_of(function)
+        self._replaced: list[Schedule[Any, Any]] = []
         update_wrapper(self, function, updated=())
+
+    def _note_origin(self, origin: Origin | None) -> None:
+        """If a server's import repeats a script's declaration, have `start` stop that one, in whichever store."""
+        if origin is not None and origin.is_script:
+            of_scripts[self] = origin
+        elif origin is not None:
+            self._replaced = [one for one, other in of_scripts.copy().items() if other.source == origin.source]
+        report_to_parent(names_taken)  # also without taking part, so that its parent need not wait
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Call the function directly with `args` and `kwargs`, and return its result. No run is recorded.
@@ -96,6 +117,8 @@ class Schedule(Generic[P, R]):
         loop = asyncio._get_running_loop() if self._on_loop else None
         if self._on_loop and loop is None:
             raise InvalidArgument("store.aio.every needs a running event loop: outside of one, use store.every")
+        for replaced in self._replaced:
+            replaced.stop()
         self._scheduler().start(self._plan, self._call, loop)
 
     def stop(self) -> None:
@@ -185,6 +208,9 @@ class Scheduler:
         elif not is_main_process():
             note_hub()
             ending.prepare()
+            supervisor()  # it must listen before it starts workers
+            schedulers.get().add(self)
+            report_to_parent(names_taken)
             background().post(self._begin, runner)
             background().need(runner)
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, ParamSpec, TypeVar
 
 from tenure._api.commands import key_bytes
 from tenure._api.locks.blocks import Caller
-from tenure._api.locks.renewals import BLOCKS_S, give_back_all, has_claims
+from tenure._api.locks.renewals import BLOCKS_S, give_back_all, has_acquisitions
 from tenure._api.services.registry import Services
 
 if TYPE_CHECKING:
@@ -115,7 +115,7 @@ class ServiceCalls:
 
     async def _end_services_async(self) -> None:
         """Run `_end_services` in a thread, so that scheduled coroutines and tasks that hold locks can finish."""
-        if self._background is not None or has_claims(self._groups.backends):
+        if self._background is not None or has_acquisitions(self._groups.backends):
             await asyncio.to_thread(self._end_services, None, Caller())
 
 

@@ -89,9 +89,11 @@ class Services:
 
     def schedule(self, plan: Plan, function: Callable[P, R], *, on_loop: bool, take_part: bool) -> Schedule[P, R]:
         """Create and return a `Schedule` for `function`. With `take_part`, also start it in this process."""
+        from tenure._api.schedules.origins import origin_of_caller
         from tenure._api.schedules.scheduler import Schedule
 
         schedule = Schedule(self._scheduler.get, plan, function, on_loop=on_loop)
+        schedule._note_origin(origin_of_caller(plan.name))
         serve_workers()
         if take_part:
             schedule.start()
@@ -231,5 +233,6 @@ def serve_workers() -> None:
 
 begin_in_worker = partial(for_all, Services.begin_in_worker)
 ending.pausing_work.append(partial(for_all, Services.pause_runs))
+ending.finishing_work.append(partial(for_all, Services.stop_schedules))  # first in all stores, since runs take long
 ending.finishing_work.append(partial(for_all, Services.finish_runs))
 ending.giving_back.append(partial(for_all, Services.send_counts))

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._api.codec import locks
 from tenure._api.holders import MAX_NOTE, held_from, holders_command, notice_request
-from tenure._api.locks.claims import MAX_NAME
+from tenure._api.locks.acquisitions import MAX_NAME
 from tenure._api.snapshots import span
 from tenure._process.forks import PerProcess
 from tenure.errors import TenureError

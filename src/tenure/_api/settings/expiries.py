@@ -5,49 +5,85 @@ A watch reports an expiry only when the leader removes the key. Behind many othe
 
 from __future__ import annotations
 
+import asyncio
 import math
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from tenure._api import reads
+from tenure._process.background import background
 from tenure._process.clock import now_s
 
 if TYPE_CHECKING:
     from collections.abc import Set
 
     from tenure._api.backend import Backend
+    from tenure._process.waiting import Notifier
 
 __all__ = ["Expiries"]
 
 GRACE_S = 0.3  # without a backlog, the removal is reported within this time, and no read is needed
+MAX_AT_ONCE = 256  # requests, which share a connection with the reads of the settings
 
 
 class Expiries:
-    """The times at which the keys of one settings object expire. Only tenure's background thread uses it."""
+    """The times at which the keys of one settings object expire. Only tenure's background thread uses it.
 
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
+    Without a replica, a task asks for the TTLs, so that the settings take changes meanwhile.
+    """
+
+    def __init__(self, backend: Backend, notifier: Notifier) -> None:
+        """`notifier` is notified when `has_news` becomes true."""
+        self._backend, self._notifier = backend, notifier
         self._due: dict[bytes, float] = {}
+        self._unknown: set[bytes] = set()  # the keys whose TTLs were not requested yet
+        self._asking: asyncio.Task[None] | None = None
+        self._answers: dict[bytes, int | BaseException | None] = {}
 
     def left_s(self) -> float:
         """Return the seconds until `review` should be called, even if nothing changes."""
         return min(self._due.values(), default=math.inf) - now_s()
 
-    async def review(self, shown: Set[bytes], changed: Set[bytes]) -> bool:
-        """Look up the TTLs that may be new. Returns whether a key that the settings show may have expired."""
+    def has_news(self) -> bool:
+        """Whether `review` should be called now, because answers have arrived."""
+        return bool(self._answers)
+
+    def review(self, shown: Set[bytes], changed: Set[bytes]) -> bool:
+        """Look up the TTLs that may be new. Returns whether a key that the settings show may have expired.
+
+        Raises the error of a request that has failed.
+        """
+        answers, self._answers = self._answers, {}
         overdue = {key for key, due in self._due.items() if due <= now_s() and key in shown}
         known = shown - changed - overdue
         self._due = {key: due for key, due in self._due.items() if key in known}
+        self._unknown |= shown - known
+        if self._unknown and (view := self._backend.view()) is not None:
+            answers |= {key: view.ttl_ms(key, True) for key in self._unknown}
+            self._unknown.clear()
+        elif self._unknown and (self._asking is None or self._asking.done()):
+            self._asking = background().spawn(self._ask())
         may_have_expired = bool(overdue)
-        for key in shown & changed | overdue:
-            if (left_ms := await self._ttl_ms(key)) is None:
+        for key in answers.keys() & shown - self._unknown:
+            if isinstance(left_ms := answers[key], BaseException):
+                raise left_ms
+            if left_ms is None:
                 may_have_expired = True
             elif left_ms >= 0:
                 self._due[key] = now_s() + left_ms / 1000 + GRACE_S
         return may_have_expired
 
-    async def _ttl_ms(self, key: bytes) -> int | None:
-        view = self._backend.view()
-        left_ms: int | None = (
-            await reads.read_async(self._backend, reads.TTL_MS, [key], None) if view is None else view.ttl_ms(key, True)
-        )
-        return left_ms
+    def close(self) -> None:
+        """Cancel the requests under way."""
+        if self._asking is not None:
+            self._asking.cancel()
+
+    async def _ask(self) -> None:
+        while keys := list(islice(self._unknown, MAX_AT_ONCE)):
+            self._unknown.difference_update(keys)
+            requests = (reads.read_async(self._backend, reads.TTL_MS, [key], None) for key in keys)
+            answers = zip(keys, await asyncio.gather(*requests, return_exceptions=True), strict=True)
+            self._answers |= {
+                key: answer for key, answer in answers if key not in self._unknown
+            }  # it has changed again
+            self._notifier.notify()

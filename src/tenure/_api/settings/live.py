@@ -320,14 +320,15 @@ class LiveSettings(SettingsCell):
 
     async def _follow_changes(self, follower: Follower, version: int) -> None:
         follower.subscription = subscription = Subscription(self._backend, self.prefix, (version, WHOLE))
+        expiries = Expiries(self._backend, subscription.notifier)
         try:
             subscription.catch_up()
-            expiries, changed = Expiries(self._backend), self._keys_of(self._state.stored)
+            changed = self._keys_of(self._state.stored)
             while subscription.error is None:
-                if await expiries.review(self._keys_of(self._state.stored), changed):
+                if expiries.review(self._keys_of(self._state.stored), changed):
                     await self._load()
                 if not subscription.has_news():
-                    await wait_for_news(subscription, min(ATTEMPT_S, expiries.left_s()))
+                    await wait_for_news(subscription, expiries)
                 changes = [subscription.queue.popleft() for _ in range(len(subscription.queue))]
                 changed = {change.key for change in changes}
                 needed = max((change.version for change in changes if self.follows(change.key)), default=0)
@@ -343,6 +344,7 @@ class LiveSettings(SettingsCell):
         finally:
             follower.subscription = None
             subscription.close()
+            expiries.close()
 
     async def _catch_up(self) -> None:
         while True:
@@ -511,11 +513,11 @@ class LiveSettings(SettingsCell):
         return message
 
 
-async def wait_for_news(subscription: Subscription, limit_s: float) -> None:
-    """Wait until a watched key has changed or the watch has ended, for at most `limit_s` seconds.
+async def wait_for_news(subscription: Subscription, expiries: Expiries) -> None:
+    """Wait until a watched key has changed, the watch has ended, or `expiries` needs a review; at most `ATTEMPT_S`.
 
     This uses one timer, because the timeout of `wait_for_async` would wake the thread twice a second.
     """
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(limit_s):
-            await subscription.notifier.wait_for_async(subscription.has_news)
+        async with asyncio.timeout(min(ATTEMPT_S, expiries.left_s())):
+            await subscription.notifier.wait_for_async(lambda: subscription.has_news() or expiries.has_news())

@@ -7,7 +7,19 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._bench.leases.comparison import BESIDE_WRITERS, ONE_CALLER
 from tenure._bench.leases.timeline import DELAY_MS
-from tenure._bench.picture import BARE_COLOUR, COLOURS, GRID, INK, MUTED, label_decades, new_figure, spoken, tidy
+from tenure._bench.picture import (
+    BARE_COLOUR,
+    GRID,
+    INK,
+    LEASE,
+    MUTED,
+    READ_INDEX,
+    WRITE,
+    label_decades,
+    new_figure,
+    spoken,
+    tidy,
+)
 from tenure._bench.results import times
 
 if TYPE_CHECKING:
@@ -19,7 +31,7 @@ if TYPE_CHECKING:
 
 __all__ = ["write_delays", "write_timeline"]
 
-LEASE, READ_INDEX, WRITE, STALE = COLOURS[0], COLOURS[1], COLOURS[2], "#dc2626"
+STALE = "#d946ef"  # red would look like ReadIndex
 
 
 def titled(height: float, title: str, caption: str) -> Any:
@@ -38,7 +50,8 @@ def write_delays(comparison: Comparison, path: Path) -> None:
         "What a lease saves, as the members move apart",
         "A line is the median of single calls, and its band reaches up to p99. "
         "A number is ReadIndex's median against the lease's.\n"
-        f"The measured round trips are {trips}. A timing includes {spoken(comparison.clock_ns)} for the clock;\n"
+        f"Messages pass a relay, with round trips of {trips}. "
+        f"A timing includes {spoken(comparison.clock_ns)} for the clock;\n"
         f"with 64 callers it begins when the call was due, and includes {spoken(comparison.wakeup_ns)} for waking up.",
     )
     calls = list(dict.fromkeys(row.call for row in comparison.rows))
@@ -48,7 +61,7 @@ def write_delays(comparison: Comparison, path: Path) -> None:
     for line, load, label in zip(panels, (ONE_CALLER, BESIDE_WRITERS), labels, strict=True):
         rows = [row for row in comparison.rows if row.load == load]
         sides = [side for row in rows for side in (row.lease, row.read_index)]
-        low = math.floor(math.log10(min(side.median_ns for side in sides)))
+        low = math.floor(math.log10(min(min(row.medians_ns) for row in rows)))
         high = math.ceil(math.log10(max(map(top_of, sides))))
         for axes, call in zip(line, calls, strict=True):
             draw_panel(axes, [row for row in rows if row.call == call])
@@ -64,22 +77,22 @@ def write_delays(comparison: Comparison, path: Path) -> None:
 
 def top_of(side: Side) -> float:
     """The upper edge of a band. A short run has too few calls for a p99."""
-    return side.percentiles_ns()["p99"] or side.median_ns
+    return side.percentiles_ns()["p99"] or max(side.medians_ns)
 
 
 def draw_panel(axes: Any, rows: Sequence[Row]) -> None:
     x = range(len(rows))
     axes.set_yscale("log")
-    for name, colour, sides in (
-        ("ReadIndex", READ_INDEX, [row.read_index for row in rows]),
-        ("lease", LEASE, [row.lease for row in rows]),
+    of_lease, of_read_index = zip(*(row.medians_ns for row in rows), strict=True)
+    for name, colour, medians, sides in (
+        ("ReadIndex", READ_INDEX, of_read_index, [row.read_index for row in rows]),
+        ("lease", LEASE, of_lease, [row.lease for row in rows]),
     ):
-        medians = [side.median_ns for side in sides]
         axes.fill_between(x, medians, list(map(top_of, sides)), color=colour, alpha=0.13, linewidth=0)
         axes.plot(x, medians, color=colour, linewidth=2, marker="o", markersize=5, label=name)
     for at, row in enumerate(rows):
         axes.annotate(
-            f"{times(row.ratio)}\N{MULTIPLICATION SIGN}", (at, row.read_index.median_ns), xytext=(-3, 10),
+            f"{times(row.ratio)}\N{MULTIPLICATION SIGN}", (at, of_read_index[at]), xytext=(-3, 10),
             textcoords="offset points", ha="center", fontsize=9.5, fontweight="bold", color=INK,
         )  # fmt: skip
     axes.set_xticks(x, [f"{row.delay_ms} ms" for row in rows])

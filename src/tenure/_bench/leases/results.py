@@ -7,7 +7,7 @@ from statistics import median
 from typing import TYPE_CHECKING, Any
 
 from tenure._bench.results import Finding, Goal, found_in_turns, ratio_at_most
-from tenure._bench.timing import Rounds, percentile
+from tenure._bench.timing import Rounds, median_round, percentile
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -37,9 +37,9 @@ class Side:
         return len(self.timings.all())
 
     @property
-    def median_ns(self) -> float:
-        """The p50 of all calls."""
-        return percentile(sorted(self.timings.all()), 0.5)
+    def medians_ns(self) -> list[float]:
+        """The p50 of each round."""
+        return [percentile(sorted(timings), 0.5) for timings in self.timings]
 
     def percentiles_ns(self) -> dict[str, float | None]:
         """p50, p99 and p99.9 of all calls. None where there are too few calls for one."""
@@ -71,20 +71,27 @@ class Row:
     read_index: Side = field(default_factory=Side)
 
     @property
+    def medians_ns(self) -> tuple[float, float]:
+        """The p50 of the lease and of ReadIndex, in the round with the median ratio."""
+        return median_round(zip(self.lease.medians_ns, self.read_index.medians_ns, strict=True))
+
+    @property
     def ratio(self) -> float:
         """ReadIndex's p50 as a multiple of the lease's."""
-        return self.read_index.median_ns / self.lease.median_ns
+        lease_ns, read_index_ns = self.medians_ns
+        return read_index_ns / lease_ns
 
     def as_dict(self) -> dict[str, Any]:
         """For JSON."""
+        lease_ns, read_index_ns = self.medians_ns
         return {
             "call": self.call,
             "load": self.load.name,
             "callers": self.load.callers,
             "calls_per_s": self.load.rate,
             "delay_ms": self.delay_ms,
-            "lease": self.lease.as_dict(),
-            "read_index": self.read_index.as_dict(),
+            "lease": self.lease.as_dict() | {"p50_ns": lease_ns},
+            "read_index": self.read_index.as_dict() | {"p50_ns": read_index_ns},
             "ratio": round(self.ratio, 2),
         }
 

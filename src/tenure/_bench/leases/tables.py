@@ -23,13 +23,14 @@ __all__ = ["show_comparison", "table_of"]
 
 TERMS = {
     "rounds": "how often the leader asked a quorum, for each read",
-    "ratio": "ReadIndex's p50 divided by the lease's",
+    "ratio": "ReadIndex's p50 divided by the lease's; both are from the round with the median ratio",
     "-": "too few calls for this percentile",
 }
 
 
-def cells_of(side: Side) -> Iterator[str]:
-    yield from ("-" if value is None else spoken(value) for value in side.percentiles_ns().values())
+def cells_of(side: Side, median_ns: float) -> Iterator[str]:
+    shown = side.percentiles_ns() | {"p50": median_ns}
+    yield from ("-" if value is None else spoken(value) for value in shown.values())
     yield f"{side.rounds / side.calls:.2g}"
 
 
@@ -40,8 +41,11 @@ def table_of(rows: Iterable[Row], round_trips_ns: Mapping[int, float]) -> Table:
         table.add_column(heading, justify="left" if heading in {"call", "reads"} else "right", no_wrap=True)
     for row in rows:
         delay = f"{row.delay_ms} ms", spoken(round_trips_ns[row.delay_ms])
-        table.add_row(row.call, *delay, "lease", *cells_of(row.lease))
-        table.add_row("", "", "", "read_index", *cells_of(row.read_index), f"[bold]{times(row.ratio)}[/]")
+        lease_ns, read_index_ns = row.medians_ns
+        table.add_row(row.call, *delay, "lease", *cells_of(row.lease, lease_ns))
+        table.add_row(
+            "", "", "", "read_index", *cells_of(row.read_index, read_index_ns), f"[bold]{times(row.ratio)}[/]"
+        )
     return table
 
 

@@ -12,5 +12,5 @@ class CompletionInbox:
     def drain(self, finished: list[tuple[int, _Outcome]]) -> None: ...
 
 @final
-class Claim:
+class SubmissionHandle:
     def give_up(self) -> bool: ...

@@ -10,7 +10,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from tenure._api.codec import locks
-from tenure._api.locks.claims import ASKS_AGAIN, CERTAIN
+from tenure._api.locks.acquisitions import ASKS_AGAIN, CERTAIN
 
 if TYPE_CHECKING:
     from collections.abc import Callable

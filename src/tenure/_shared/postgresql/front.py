@@ -1,6 +1,6 @@
-"""`Front`: passes the requests of attached processes to an instance. `_host/local_front.pyx` describes the frames.
+"""`Front`: passes the requests of attached processes to an instance.
 
-It runs on the background thread, beside the instance.
+It runs on the background thread, beside the instance. `_host/attached/local_front.pyx` describes the frames.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ import socket
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tenure._api.locks.claims import DISMISSED
+from tenure._api.locks.acquisitions import DISMISSED
 from tenure._core.reserve import must_refuse
-from tenure._host.local_front import CALL, FENCE, GIVE_UP
+from tenure._host.attached.local_front import CALL, FENCE, GIVE_UP
 from tenure._postgresql.calls import Call
 from tenure._process.background import UnpatchedSocket
 from tenure._process.forks import this_process

@@ -36,6 +36,7 @@ class SharedCopyBackend(MappedBackend):
 
     def __init__(self, arguments: CopyArguments, *, keeper: bool | None) -> None:
         self.traits = traits_of(arguments.terms)._replace(may_block_a_loop=True)  # the holder is on this machine
+        self._name = arguments.terms.address.name
         self._copy = self.prefix_leases = CopyCell(arguments.terms.prefixes)
         self._refreshers = PerProcess(lambda: Refresher(self._copy, self._refresh))
         super().__init__(RendezvousDirectory(arguments.digest()), arguments, keeper=keeper, cell=self._copy)
@@ -44,6 +45,11 @@ class SharedCopyBackend(MappedBackend):
     def monitor(self) -> SharedCopyMonitor:
         """See `Backend`."""
         return SharedCopyMonitor(self)
+
+    @property
+    def data_scope(self) -> tuple[str, ...]:
+        """See `InstanceBackend`."""
+        return ("postgresql", self._name)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """See `Backend`."""

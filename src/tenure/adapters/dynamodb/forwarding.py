@@ -30,7 +30,13 @@ MAX_REPLY_BYTES = 64 * 1024 * 1024
 
 
 class Whereabouts(Protocol):
-    """What is known about the members of all groups."""
+    """What is known about the members of all groups.
+
+    Attributes:
+        is_replaced: whether `tenure recover` has replaced this member's cluster.
+    """
+
+    is_replaced: bool
 
     def candidates(self, group: int) -> list[int]:
         """Return the members that may get a request for this group, the best first."""
@@ -127,9 +133,14 @@ class Forwarder:
         self._idle: dict[int, list[Upstream]] = {id: [] for group in endpoints for id in group}
         self._busy: set[Upstream] = set()
 
+    @property
+    def is_replaced(self) -> bool:
+        """See `Whereabouts`."""
+        return self._whereabouts.is_replaced
+
     async def ask(self, group: int, request: bytes) -> Reply:
         """Send a request to the best member of a group that accepts a connection, and return the reply."""
-        last_error = "its addresses belong to another group or store"
+        last_error = "its addresses belong to another group or store, or to a replaced cluster"
         for id in self._whereabouts.candidates(group):
             if id not in self._endpoints[group]:
                 continue

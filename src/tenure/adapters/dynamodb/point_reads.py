@@ -27,10 +27,10 @@ def point_reads(space: Space, verifier: Verifier | None) -> PointReads:
 def accepted(verifier: Verifier) -> Signatures:
     """The signatures that `verifier` accepts, or the most frequent of them."""
 
-    def signer(claim: bytes) -> Signer | None:
-        """The client that `claim` describes; only its signature is to be added."""
+    def signer(authorization: bytes) -> Signer | None:
+        """The client that `authorization` describes; only its signature is to be added."""
         try:
-            made = signature.claimed(claim.decode() + UNSIGNED)
+            made = signature.parse_authorization(authorization.decode() + UNSIGNED)
         except ApiError:
             return None
         secret = verifier.secrets.get(made.key)

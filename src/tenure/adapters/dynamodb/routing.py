@@ -38,6 +38,9 @@ SEVERAL_PREFIXES = (
     "This store has several groups, so all tables of a transaction or a batch need the same name up to the first dot, "
     "such as shop.orders and shop.carts. Give them a common prefix, or send separate batches"
 )
+REPLACED = (
+    "`tenure recover` has replaced this member's cluster: use another member, stop this one, and wipe its directory"
+)
 
 
 def tables_of(request: Any) -> list[str]:
@@ -88,6 +91,8 @@ class Router:
 
         `request` is the decoded body. `here` returns this group's reply to it.
         """
+        if self.forwarder.is_replaced:
+            return unavailable(REPLACED)
         prefixes = set(map(prefix_of, tables_of(request)))
         if len(prefixes) > 1:  # even if their groups are the same, so that no program works by luck
             raise invalid(SEVERAL_PREFIXES)
@@ -141,11 +146,13 @@ class Router:
 
 
 class CheckedReads:
-    """The GetItem fast path, except for a request that was meant for another group or store."""
+    """The GetItem fast path, unless the request was meant for another group or store, or the cluster was replaced."""
 
     def __init__(self, reads: PointReads, router: Router) -> None:
-        self._answer, self._own_mark = reads.answer, router.own_mark
+        self._answer, self._own_mark, self._forwarder = reads.answer, router.own_mark, router.forwarder
 
     def answer(self, data: bytes) -> bytes | None:
         """See `PointReads.answer`. It knows only the tables of this group, and leaves all others to the router."""
-        return None if MARK in data and self._own_mark not in data else self._answer(data)
+        if self._forwarder.is_replaced or (MARK in data and self._own_mark not in data):
+            return None
+        return self._answer(data)

@@ -28,7 +28,7 @@ MAX_HEADERS = 50
 BLANKS = re.compile(" +")
 
 
-class Claim(NamedTuple):
+class Authorization(NamedTuple):
     """The fields of an Authorization header."""
 
     key: str
@@ -52,21 +52,21 @@ class Verifier:
         Raises:
             ApiError: under the name by which SDKs know it.
         """
-        claim = claimed(said(headers, "authorization"))
+        authorization = parse_authorization(said(headers, "authorization"))
         stamp = said(headers, "x-amz-date")
-        check_time(stamp, claim.day, now)
-        secret = self.secrets.get(claim.key)
+        check_time(stamp, authorization.day, now)
+        secret = self.secrets.get(authorization.key)
         if secret is None:
             raise ApiError("UnrecognizedClientException", "The security token included in the request is invalid.")
-        signed = "\n".join(f"{name}:{BLANKS.sub(' ', said(headers, name).strip())}" for name in claim.headers)
+        signed = "\n".join(f"{name}:{BLANKS.sub(' ', said(headers, name).strip())}" for name in authorization.headers)
         request = "\n".join(
-            (method, quote(path, safe="/~"), "", signed, "", ";".join(claim.headers), sha256(body).hexdigest())
+            (method, quote(path, safe="/~"), "", signed, "", ";".join(authorization.headers), sha256(body).hexdigest())
         )
-        scope = scope_of(claim)
+        scope = scope_of(authorization)
         text = "\n".join((ALGORITHM, stamp, scope, sha256(request.encode()).hexdigest()))
-        key = signing_key(secret, claim.day, claim.region, claim.service)
+        key = signing_key(secret, authorization.day, authorization.region, authorization.service)
         expected = hmac.digest(key, text.encode(), "sha256").hex()
-        if not hmac.compare_digest(expected.encode(), claim.signature.encode()):
+        if not hmac.compare_digest(expected.encode(), authorization.signature.encode()):
             raise ApiError(
                 "InvalidSignatureException",
                 "The request signature we calculated does not match the signature you provided. "
@@ -79,7 +79,7 @@ def said(headers: Mapping[bytes, bytes], name: str) -> str:
     return headers.get(name.encode(), b"").decode("latin-1")
 
 
-def claimed(header: str) -> Claim:
+def parse_authorization(header: str) -> Authorization:
     """The parts of an Authorization header."""
     if not header:
         raise ApiError("MissingAuthenticationTokenException", "Request is missing Authentication Token")
@@ -100,12 +100,12 @@ def claimed(header: str) -> Claim:
     if "host" not in headers or len(headers) > MAX_HEADERS:
         raise ApiError("InvalidSignatureException", "'Host' must be a 'SignedHeader' in the AWS Authorization.")
     day, region, service = scope[-4:-1]
-    return Claim("/".join(scope[:-4]), day, region, service, headers, parts["Signature"])
+    return Authorization("/".join(scope[:-4]), day, region, service, headers, parts["Signature"])
 
 
-def scope_of(claim: Claim) -> str:
-    """Return the credential scope of a claim."""
-    return f"{claim.day}/{claim.region}/{claim.service}/aws4_request"
+def scope_of(authorization: Authorization) -> str:
+    """Return the credential scope of an Authorization header."""
+    return f"{authorization.day}/{authorization.region}/{authorization.service}/aws4_request"
 
 
 def signed_at(stamp: str) -> float:

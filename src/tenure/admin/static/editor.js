@@ -1,4 +1,4 @@
-// The dialog that edits one setting. It works on the value that was listed when it was opened.
+// The dialog that edits one setting. It works on the value that the page listed when the dialog was opened.
 
 import { byId, element, show } from "./elements.js";
 import { ask } from "./session.js";
@@ -34,7 +34,7 @@ export function edit({ id, name, type, default: initial, choices, text, value, d
   return new Promise((resolve) => dialog.addEventListener("close", () => resolve(outcome), { once: true }));
 }
 
-// A long default is cut for showing, and must not be saved that way.
+// A long default is truncated for display. Such a default is not valid JSON, and must not be saved.
 function isWhole(json) {
   try {
     return json !== null && JSON.parse(json) !== undefined;
@@ -43,7 +43,7 @@ function isWhole(json) {
   }
 }
 
-// A stored value that is none of the choices selects nothing, so that saving needs a decision.
+// If the stored value is none of the choices, nothing is selected, so the user must choose before saving.
 function choiceOf(choices, current) {
   const select = element("select", choices.map((choice) => new Option(choice)));
   select.required = true;

@@ -14,7 +14,9 @@ const ROLES = {
 const leaseSamples = [];
 const groupsOf = (report) => report.groups ?? [report];
 const countLed = (report) => groupsOf(report).filter(({ state }) => state === "leader").length;
-let committedBefore = []; // by group, at the last update: the reports of one update are of different instants, and cannot be compared
+// Each group's commit index at the previous update. The reports of one update are taken at different instants, so a
+// member's lag is measured against this older index.
+let committedBefore = [];
 
 export function showGroup(group) {
   const own = group.members.find((member) => member.id === group.member_id).report;

@@ -1,4 +1,5 @@
-// The keys, and the switches of flags. They are loaded only on request, so that a switch never moves under the pointer.
+// The list of keys, with switches for flags. Keys are loaded only on request, so a switch never moves under the
+// pointer.
 
 import { byId, bytes, counted, duration, element, number, show, table } from "./elements.js";
 import { ask, token } from "./session.js";

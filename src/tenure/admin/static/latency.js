@@ -34,7 +34,7 @@ function addUp(reports, kind) {
   return sums;
 }
 
-// A histogram knows only the bucket of a percentile, so that is all we claim.
+// A histogram gives only the bucket of a percentile, so show that bucket's bound.
 function boundAt(counts, rank) {
   let seen = 0;
   const bucket = counts.findIndex((count) => (seen += count) >= rank);

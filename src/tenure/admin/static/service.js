@@ -1,4 +1,4 @@
-// Schedules, settings, limits and locks. They follow the page's updates, so their buttons share one handler.
+// Schedules, settings, limits and locks. Every update may redraw their rows, so all their buttons share one handler.
 
 import { edit } from "./editor.js";
 import { byId, duration, element, number, show, table } from "./elements.js";
@@ -10,7 +10,7 @@ const DATE = { month: "short", day: "numeric", hour: "numeric", minute: "2-digit
 let shown = null;
 let latestRequest = 0;
 
-// Returns what it shows, or null after an error.
+// Loads and shows the service's state. Returns that state, or null after an error.
 export async function loadService() {
   const request = ++latestRequest;
   try {
@@ -45,12 +45,12 @@ function button(text, action, { id, name }) {
 
 const span = (seconds) => duration(Math.max(1, Math.round(seconds)));
 const holder = ({ pid, host }) => pid !== null && `process ${pid} on ${host}`;
-// A click must not revoke the next holder of the same lock.
+// A button names the lock and its fencing token, so that a click cannot revoke the lock's next holder.
 const holding = (lock) => `${lock.id}:${lock.token}`;
 const firstOf = (rows, { total }, what) => total > rows.length && element("p.note", `These are the first ${rows.length} of ${number(total)} ${what}.`);
 const troubleFirst = (rows, isTrouble) => [...rows.filter(isTrouble), ...rows.filter((row) => !isTrouble(row))];
 
-// `now` is the group's date, so a browser with a wrong clock shows the right distances.
+// `now` is the group's time, so relative times are right even if the browser's clock is wrong.
 function instant(at, now) {
   const date = new Date(1000 * at).toLocaleString([], DATE);
   return [at > now ? `in ${span(at - now)}` : `${span(now - at)} ago`, element("span.note.line", date)];

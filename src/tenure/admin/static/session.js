@@ -1,4 +1,5 @@
-// The requests for stored data, and the token that unlocks them. It is kept for this tab only, and never in a cookie.
+// The requests for stored data, and the admin token that they need. The token is kept for this tab only, never in a
+// cookie.
 
 const TOKEN = "tenure-admin-token";
 const TIMEOUT_MS = 15000;

@@ -8,11 +8,13 @@ from __future__ import annotations
 import contextlib
 from pathlib import Path
 
+from tenure.engine._directory import closing_snapshots, initial_state_file
 from tenure.engine._directory.members_file import replace_file
 
-__all__ = ["has_python_machine", "note_machine"]
+__all__ = ["NOTE_FILE", "PASSED_FILE", "files_of_machine", "has_python_machine", "note_machine"]
 
 FILE_NAME = "machine"
+NOTE_FILE, PASSED_FILE = "code-note", "passed"  # see `_runtime/code_history.py`
 
 
 def note_machine(directory: str, *, in_python: bool, sync: bool) -> None:
@@ -32,3 +34,9 @@ def note_machine(directory: str, *, in_python: bool, sync: bool) -> None:
 def has_python_machine(directory: Path) -> bool:
     """False, too, if no build that writes the file has started there since a restore or an upgrade."""
     return (directory / FILE_NAME).exists()
+
+
+def files_of_machine(directory: Path) -> list[Path]:
+    """Return the other files that such a machine has beside its log and its snapshots. They belong to that log."""
+    named = (directory / name for name in (initial_state_file.FILE_NAME, NOTE_FILE, PASSED_FILE))
+    return [*filter(Path.exists, named), *(one.path for one in closing_snapshots.listed(directory))]

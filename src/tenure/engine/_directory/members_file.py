@@ -21,12 +21,15 @@ import json
 import os
 import uuid
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from tenure._storage.error import owner_of
 from tenure._storage.owner import keep_owner
 from tenure.engine._directory.share import Share, parse_share
 from tenure.errors import InvalidArgument, NewerFormat, StorageError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
 
 __all__ = [
     "FILE_NAME",
@@ -230,8 +233,10 @@ def write(directory: str | os.PathLike[str], roster: Roster, *, sync: bool = Tru
     replace_file(Path(directory) / FILE_NAME, text, sync=sync)
 
 
-def replace_file(path: Path, content: str | bytes, *, sync: bool = True, mode: int = 0o666) -> None:
-    """Replace a small file atomically, and durably unless `sync` is off.
+def replace_file(path: Path, content: str | bytes | Iterable[bytes], *, sync: bool = True, mode: int = 0o666) -> None:
+    """Replace a file atomically, and durably unless `sync` is off.
+
+    Content that comes in parts is synced part by part, so that the iterator can give up between them, by raising.
 
     Raises:
         StorageError: it could not be made durable; the file has either its old or its new contents.
@@ -240,17 +245,20 @@ def replace_file(path: Path, content: str | bytes, *, sync: bool = True, mode: i
     try:
         with open(temporary, "wb", opener=lambda name, flags: os.open(name, flags, mode)) as stream:
             keep_owner(temporary)
-            stream.write(content.encode() if isinstance(content, str) else content)
-            stream.flush()
-            if sync:
-                os.fsync(stream.fileno())
+            for part in [content] if isinstance(content, str | bytes) else content:
+                stream.write(part.encode() if isinstance(part, str) else part)
+                stream.flush()
+                if sync:
+                    os.fsync(stream.fileno())
         temporary.replace(path)
         if sync:
             sync_directory(path.parent)
-    except OSError as error:
+    except BaseException as error:
         with contextlib.suppress(OSError):
             temporary.unlink(missing_ok=True)
-        raise StorageError(f"cannot write {path}: {error}", path=str(path), errno=error.errno) from error
+        if isinstance(error, OSError):
+            raise StorageError(f"cannot write {path}: {error}", path=str(path), errno=error.errno) from error
+        raise
 
 
 def make_parents(directory: str | os.PathLike[str]) -> None:

@@ -1,7 +1,8 @@
 """Builds a new cluster from one member's directory, after the old cluster has permanently lost its majority.
 
 No quorum can be asked. So entries that this member lacks are lost, and its uncommitted entries become committed. The
-new cluster has this one member and a new id, so a returning member of the old cluster is never admitted.
+new cluster has this one member and a new id, so a returning member of the old cluster is never admitted. For one of
+several groups, the directory records the old identity, so that the other groups send no client there.
 
 The log and snapshots are rewritten under the new id, with the same entries at the same indexes. There are three
 differences: the first entry names this member as the founder, old membership changes become empty entries, and
@@ -27,8 +28,8 @@ from tenure._storage.directory import DirectoryLock, identity_of
 from tenure._storage.records import Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
-from tenure.engine._directory import initial_state_file, members_file, swap
-from tenure.engine._directory.machine_file import has_python_machine, note_machine
+from tenure.engine._directory import members_file, replaced_file, swap
+from tenure.engine._directory.machine_file import files_of_machine, has_python_machine, note_machine
 from tenure.engine._directory.members_file import Roster, RosterEntry, sync_directory
 from tenure.engine._network.addresses import format_address, parse_dial_address
 from tenure.errors import CorruptLog, ForeignCluster, InvalidArgument, StorageError
@@ -261,9 +262,11 @@ def build(
         share=recorded_share(folder),
     )
     members_file.write(built, roster)
+    if roster.share is not None:
+        replaced_file.write(built, replaced_file.read(folder) | {(roster.share.group, groups[0].hard.group_nonce)})
     note_machine(str(built), in_python=has_python_machine(folder), sync=True)
-    if (initial := folder / initial_state_file.FILE_NAME).exists():
-        members_file.replace_file(built / initial.name, initial.read_bytes(), mode=0o600)
+    for path in files_of_machine(folder):
+        members_file.replace_file(built / path.name, path.read_bytes(), mode=0o600)
     about = {"cluster_id": str(new_cluster), "member_id": member_id, "base_index": last_index}
     swap.complete(folder, BUILT, KEPT, about)
 

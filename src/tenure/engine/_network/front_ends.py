@@ -12,6 +12,7 @@ if TYPE_CHECKING:
 
     from tenure._host.front_end import FrontEnd
     from tenure._net.tls import SecureContext
+    from tenure._store.machine import KeyValueMachine
     from tenure.config import Config
 
 __all__ = ["FrontEndFactory", "HostFacts"]
@@ -26,6 +27,7 @@ class HostFacts(NamedTuple):
     member_id: int
     host: str  # where other members reach this one
     tls: SecureContext | None  # for clients
+    other_groups: tuple[KeyValueMachine, ...] = ()  # the machines behind the first
 
 
 # Called once, before the directory is touched. None: there is nothing to serve.

@@ -31,7 +31,7 @@ def reserved_ports(count: int) -> Iterator[list[int]]:
     ports: list[int] = []
     # A generator of its own, since processes with the same seed would try the same ports.
     candidates = random.Random().sample(PORTS, min(len(PORTS), MAX_TRIES))
-    with ExitStack() as holders:
+    with ExitStack() as sockets:
         while len(ports) < count:
             if not candidates:
                 raise AddressUnavailable(
@@ -39,13 +39,13 @@ def reserved_ports(count: int) -> Iterator[list[int]]:
                     "interface is up, and stop programs that use these ports"
                 )
             port = candidates.pop()
-            holder = holders.enter_context(socket.socket())
+            bound = sockets.enter_context(socket.socket())
             try:
-                holder.bind(("127.0.0.1", port))  # without SO_REUSEADDR, so that it fails on a reserved port
+                bound.bind(("127.0.0.1", port))  # without SO_REUSEADDR, so that it fails on a reserved port
             except OSError:
-                holder.close()
+                bound.close()
             else:
-                holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 ports.append(port)
         yield ports
 

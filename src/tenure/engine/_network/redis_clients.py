@@ -106,6 +106,8 @@ class RedisClients:
             tls=facts.tls,
             io_threads=self._io_threads,
             share=self._share,
+            other_groups=facts.other_groups,
+            stranded_after_ns=2 * config.election_ticks * config.tick_ns,
         )
         return self.front
 

@@ -14,16 +14,24 @@ from typing import TYPE_CHECKING
 from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
 from tenure._process.fork_gate import get_logger
 from tenure.engine._runtime.events import slice_end_ns
+from tenure.engine._runtime.object_machine import ObjectMachine
 from tenure.engine._runtime.outcome import Code
+from tenure.engine._runtime.rollbacks import is_from_environment
+from tenure.engine._runtime.starting_state import restore_unless_reached
 from tenure.errors import Refused
 from tenure.machine import Command, WrongAnswer, refusal_to_bytes
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from tenure._host.python.machine_edge import MachineEdge
+    from tenure.config import Config
+    from tenure.engine._runtime.code_history import CodeHistory
     from tenure.engine._runtime.guarded_machine import GuardedMachine
     from tenure.engine._runtime.lifecycle import Lifecycle
+    from tenure.engine._runtime.rollbacks import Rollbacks
+    from tenure.engine._runtime.snapshot_taking import SnapshotTaker
+    from tenure.engine._runtime.starting_state import Start
     from tenure.machine import CheckedMachine
 
     Entry = tuple[int, int, int, bytes | None]  # index, term, kind, command
@@ -32,10 +40,12 @@ __all__ = ["ApplyPump"]
 
 logger = get_logger("tenure.engine")
 
-ENTRY_NORMAL = 0  # of `_raft/types.pxd`
+ENTRY_NORMAL, ENTRY_HOST = 0, 4  # of `_raft/types.pxd`
 HASH_EVERY = 4096  # entries; the same on all members, so that they have something to compare
-# The delay between stopping reads and rolling back, so that readers without the lock can finish.
+# The delay between stopping reads and rolling back, so that readers without the lock can finish. Only a handwritten
+# machine has such readers.
 GRACE_S = 0.1
+MARK_EVERY_S = 0.4  # a wait for work may also end early, under load
 
 
 class ApplyPump:
@@ -48,24 +58,36 @@ class ApplyPump:
         machine: CheckedMachine,
         guard: GuardedMachine,
         *,
+        start: Start,
+        history: CodeHistory,
+        rollbacks: Rollbacks,
+        snapshots: SnapshotTaker,
+        config: Config,
         member: int,
-        applied: int,
-        first: list[bytes],
-        limit_s: float,
     ) -> None:
-        """The machine has applied everything up to `applied`. If that is 0, `first` is its initial snapshot.
-
-        After `limit_s`, a call of `apply` counts as hung.
-        """
         self._edge = edge
         self._lifecycle = lifecycle
         self._machine = machine
+        self._object = machine.machine if isinstance(machine.machine, ObjectMachine) else None
         self._guard = guard
+        self._start = start
+        self._history = history
+        self._rollbacks = rollbacks
+        self._snapshots = snapshots
         self._member = member
-        self._applied = self._hashed = applied
-        self._first = first
-        self._limit_ns = round(limit_s * 1e9)
-        self._singly_to = 0  # commands up to here are applied one by one, to find the one that raises
+        self._applied, self._term = start.snapshot_index, 0
+        self._closed_index = start.closed_index
+        self._hashed = max(self._applied, self._closed_index)
+        self._next_mark_s = 0.0
+        self._limit_ns = round(config.apply_limit_s * 1e9)
+        self._singly_to = (
+            config.skip_failing_up_to
+        )  # commands up to here are applied one by one, to find one that raises
+
+    @property
+    def position(self) -> tuple[int, int]:
+        """The index and term of the last entry that was applied."""
+        return self._applied, self._term
 
     def run(self) -> None:
         """The body of the thread."""
@@ -74,19 +96,30 @@ class ApplyPump:
             try:
                 work = self._edge.next_work(slice_end_ns(self._lifecycle), min(self._machine.max_batch, sys.maxsize))
                 if work is None:
-                    self._hash(self._applied)
+                    self._rest()
                 elif not self._do(*work):
-                    return
+                    break
             except Exception:  # out of memory; the batch is not delivered again, so the member must stop
                 logger.exception("committed commands or their answers could not be passed on")
                 self._fail(Code.MEMORY)
-                return
+                break
+        self._guard.end_applying()
+
+    def _rest(self) -> None:
+        """The wait for work has ended without any."""
+        self._hash(self._applied)
+        self._guard.rest()
+        if time.monotonic() >= self._next_mark_s and not self._lifecycle.closing.is_set():
+            self._next_mark_s = time.monotonic() + MARK_EVERY_S
+            self._history.store_passed(self._applied)
 
     def _do(self, kind: int, what: object) -> bool:
         if kind == ENTRIES:
             return self._apply(what)  # type: ignore[arg-type]
         if kind == DUMP:
-            self._dump()
+            self._history.store_note()
+            self._rollbacks.snapshot_begins()
+            self._snapshots.take(self._applied)
         elif kind == RESTORE:
             return self._restore(*what)  # type: ignore[misc]
         return True
@@ -94,11 +127,15 @@ class ApplyPump:
     # ------------------------------------------------------------------------------------------------------ commands
 
     def _groups(self, entries: Sequence[Entry]) -> Iterator[list[Command]]:
-        """Split entries into batches for `apply`, leaving out the core's own entries and skipped commands."""
+        """Split entries into batches for `apply`, without the core's own, skipped and already included ones."""
         group: list[Command] = []
         for index, term, kind, data in entries:
-            if kind != ENTRY_NORMAL or data is None:
+            if kind != ENTRY_NORMAL or data is None or index <= self._closed_index:
+                if kind == ENTRY_HOST and data is not None:
+                    self._history.see_host_entry(term, data)
                 continue
+            if term == self._history.other_code_term and self._object is not None:
+                self._history.check_replay(Command(index, term, data), self._object)
             most = 1 if index <= self._singly_to else self._machine.max_batch
             if group and (len(group) >= most or (index - 1) // HASH_EVERY != (group[-1].index - 1) // HASH_EVERY):
                 yield group
@@ -111,6 +148,8 @@ class ApplyPump:
         """Returns False if the engine stopped while a reader held the machine."""
         first, last = entries[0][0], entries[-1][0]
         results: list[object] = [None] * len(entries)
+        if first <= (failed := self._rollbacks.undecided_index) <= last and entries[failed - first][3] is None:
+            results[failed - first] = self._rollbacks.skipped()
         for group in self._groups(entries):
             begin = group[0].index
             self._hash((begin - 1) // HASH_EVERY * HASH_EVERY)
@@ -125,7 +164,7 @@ class ApplyPump:
                 return True
             for command, answer in zip(group, answers, strict=True):
                 results[command.index - first] = told(answer)
-        self._applied = last
+        self._applied, self._term = last, entries[-1][1]
         self._guard.unlock(last)  # first, so that a caller that has its answer does not wait to read
         self._edge.applied(last, results)
         return True
@@ -167,18 +206,11 @@ class ApplyPump:
                 self._singly_to,
                 exc_info=error,
             )
-            self._edge.went_wrong(0)
+            self._edge.went_wrong(0, False, False)
             return
-        logger.error(
-            "member %d: %s raised an exception for the command at index %d; all members skip it, unless a leader "
-            "has already applied it",
-            self._member,
-            self._machine.name,
-            index,
-            exc_info=error,
-            extra={"event": "command_failed", "member": self._member, "index": index},
-        )
-        self._edge.went_wrong(index)
+        self._rollbacks.raised(group[0], error)
+        wants_snapshot = self._object is not None and self._rollbacks.wants_snapshot(self._snapshots.cost_s)
+        self._edge.went_wrong(index, is_from_environment(error), wants_snapshot)
 
     # ------------------------------------------------------------------------------------------------------ the state
 
@@ -197,29 +229,32 @@ class ApplyPump:
             return
         self._edge.hashed(index, int.from_bytes(said[:8], "little"))
 
-    def _dump(self) -> None:
-        pieces: list[bytes] | None = None
-        try:
-            pieces = self._machine.snapshot()
-        except BaseException:
-            logger.exception("member %d: %s took no snapshot; it will be asked again", self._member, self._machine.name)
-        self._edge.dumped(self._applied, pieces)
-
     def _restore(self, index: int, term: int, back: bool) -> bool:
-        if back:
+        if back and self._object is None:
             time.sleep(GRACE_S)
         if not self._guard.lock_for_restore():
             return False
         try:
-            self._machine.restore(self._edge.pieces(index, term) if index else iter(self._first))
+            if back:
+                self._machine.restore(self._pieces(index, term))
+            else:
+                restore_unless_reached(self._machine, lambda: self._pieces(index, term))
         except BaseException:
             logger.exception("member %d: %s could not be restored", self._member, self._machine.name)
             self._fail(Code.STATE_MACHINE_RESTORE)
             return False
-        self._applied = self._hashed = index
+        if back:
+            self._rollbacks.restored()
+        self._applied, self._term, self._hashed = index, term, max(index, self._closed_index)
         self._guard.unlock(index)
         self._edge.applied(index, [])
         return True
+
+    def _pieces(self, index: int, term: int) -> Iterable[bytes]:
+        """A rollback must not run the calls of the closing snapshot again either."""
+        if self._start.closed is not None and index < self._closed_index:
+            return self._start.closed.read()
+        return self._edge.pieces(index, term) if index else iter(self._start.initial)
 
     def _fail(self, code: Code) -> None:
         member = self._member

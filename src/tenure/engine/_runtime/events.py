@@ -49,9 +49,9 @@ __all__ = [
 
 logger = get_logger("tenure.engine")
 
-# Event kinds of `_host/member_state.pxd`, roles of `_raft/types.pxd`.
+# Event kinds of `_host/state/member_state.pxd`, roles of `_raft/types.pxd`.
 EVENT_ROLE, EVENT_LEADER_LOST, EVENT_FAILED, EVENT_STALLED, EVENT_MEMBERS, EVENT_MEMBERSHIP_STATUS = 1, 2, 3, 4, 5, 6
-EVENT_SLOW_DISK, EVENT_HUNG_APPLY = 7, 8
+EVENT_SLOW_DISK, EVENT_HUNG_APPLY, EVENT_SILENT_PEER = 7, 8, 9
 ROLES = (State.FOLLOWER, State.PRE_CANDIDATE, State.CANDIDATE, State.LEADER)
 
 SLICE_NS = 500_000_000  # how often an idle thread checks whether it should end
@@ -152,6 +152,14 @@ class Leadership:
             )
         elif kind == EVENT_HUNG_APPLY:
             self._hang_changed()
+        elif kind == EVENT_SILENT_PEER:
+            logger.warning(
+                "member %d: nothing has arrived from member %d for six seconds, so both connections are replaced; if "
+                "that member runs, check the network and any proxy between them",
+                member,
+                leader,  # this event has the peer in that field
+                extra={"event": "silent_peer", "member": member, "peer": leader},
+            )
         self._follow(kind, code)
 
     def _hang_changed(self) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from tenure._host.python.completions import Claim, CompletionInbox
+    from tenure._host.python.completions import CompletionInbox, SubmissionHandle
     from tenure.config import Duration
     from tenure.engine._runtime.outcome import Call, Outcome
     from tenure.engine._runtime.submissions import Submissions
@@ -60,7 +60,7 @@ class EarlierCalls:
         """Return the leader after a transfer that began in `term`, or None while it is unknown."""
         return self._calls.successor(term, target)
 
-    def post(self, kind: int, data: bytes | None, argument: int, inbox: CompletionInbox, tag: int) -> Claim:
+    def post(self, kind: int, data: bytes | None, argument: int, inbox: CompletionInbox, tag: int) -> SubmissionHandle:
         """Submit for an event loop."""
         return self._calls.post(kind, data, argument, inbox, tag)
 

@@ -175,7 +175,7 @@ class HubInbox:
         if len(self._pending) == 1:
             self._watcher.start(self._drain)
         try:
-            claim = core.post(kind, data, argument, self._inbox, tag)
+            handle = core.post(kind, data, argument, self._inbox, tag)
         except BaseException:
             self._forget(tag)
             raise
@@ -185,7 +185,7 @@ class HubInbox:
         try:
             outcome = result.wait(timeout=left_s)
         finally:  # also for a greenlet that is killed
-            never_begun = outcome is None and claim.give_up()
+            never_begun = outcome is None and handle.give_up()
         return (Code.GIVEN_UP, 0, 0, 0, None) if never_begun else outcome
 
     def _drain(self) -> None:

@@ -19,6 +19,8 @@ from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.greenlets import gevent_monkey, unpatched
 from tenure._process.waiting import Notifier, thread_id
+from tenure.engine._runtime.object_machine import ObjectMachine
+from tenure.engine._runtime.state_changes import StateChanges
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -45,6 +47,7 @@ class GuardedMachine:
     Attributes:
         lock: readers call their functions through it.
         call_timeout_s: the engine's default time limit.
+        changes: is notified when readers are admitted to a state, and when the member has stopped.
     """
 
     def __init__(
@@ -52,7 +55,11 @@ class GuardedMachine:
     ) -> None:
         """The machine has applied everything up to `index`."""
         current_greenlet = None if gevent_monkey() is None else sys.modules["gevent"].getcurrent
-        self.lock = StateLock(machine, index, report_slow, current_greenlet)
+        self._object = machine if isinstance(machine, ObjectMachine) else None
+        self.changes = StateChanges()
+        self.lock = StateLock(
+            machine if self._object is None else self._object.owner, index, report_slow, current_greenlet
+        )
         self.call_timeout_s = config.call_timeout_s
         self._applied = applied
         self._lifecycle = lifecycle
@@ -66,12 +73,30 @@ class GuardedMachine:
         self._is_locked = False
         self._next_pause_s = 0.0
         self._apply_thread = 0
+        self._has_ended = False
 
     # -------------------------------------------------------------------------------------------- the apply thread
 
     def begin_applying(self) -> None:
         """Note that the caller is the apply thread."""
         self._apply_thread = thread_id()
+
+    def end_applying(self) -> None:
+        """The apply thread ends, because the member stops."""
+        self._has_ended = True
+        self.changes.notify()
+
+    def rest(self) -> None:
+        """The apply thread has nothing to do."""
+        if self._object is not None and not self._is_locked:
+            self._object.check_readers()
+        if self.has_stopped():
+            self.changes.notify()
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether no command or rollback is unfinished."""
+        return not self._is_locked
 
     def lock_for_commands(self, index: int) -> bool:
         """Keep readers out of the state, which is whole at `index`. Returns False if the engine stopped meanwhile."""
@@ -83,9 +108,14 @@ class GuardedMachine:
 
     def lock_for_restore(self) -> bool:
         """Keep readers out of the state, which may be half changed. Returns False if the engine stopped meanwhile."""
-        self._is_locked = True
-        if self.lock.lock():
-            return True
+        was_locked, self._is_locked = self._is_locked, True
+        if not (self.lock.lock() or self._drain()):
+            return False
+        if self._object is not None and not was_locked:
+            self._object.check_readers()
+        return True
+
+    def _drain(self) -> bool:
         steps = 0
         while not self.lock.drain(round(SLOW_READER_S * 1e9)):
             if self._lifecycle.stopped:
@@ -105,9 +135,12 @@ class GuardedMachine:
         """The state is whole at `index`. Admit readers, unless a rollback has yet to catch up."""
         if index >= self._newest_index:
             self._newest_index = index
+            if self._object is not None and self._is_locked:
+                self._object.admitting_readers()
             self._is_locked = False
             self.lock.unlock(index)
             self._unlocked.notify()
+            self.changes.notify()
 
     def _pause(self, index: int) -> None:
         began_s, readers = now_s(), set(self._waiting)
@@ -127,6 +160,11 @@ class GuardedMachine:
 
     # ----------------------------------------------------------------------------------------------------- readers
 
+    @property
+    def newest_index(self) -> int:
+        """A reader that enters after this call sees a state that has reached this index."""
+        return self._newest_index
+
     def is_apply_thread(self) -> bool:
         """Whether the caller is one of the machine's own methods."""
         return thread_id() == self._apply_thread and not self._lifecycle.stopped
@@ -137,7 +175,8 @@ class GuardedMachine:
 
     def has_stopped(self) -> bool:
         """Whether the member has failed or is closed, so that the lock may never be released."""
-        return self._applied.failure != 0 or self._lifecycle.closing.is_set() or self._lifecycle.forked
+        lifecycle = self._lifecycle
+        return self._has_ended or self._applied.failure != 0 or lifecycle.closing.is_set() or lifecycle.forked
 
     def recent_index(self, max_age_s: float) -> int | None:
         """Return an index whose state is less than `max_age_s` behind the group; None if none is known (rule 12)."""

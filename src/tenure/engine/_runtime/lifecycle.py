@@ -36,6 +36,8 @@ if TYPE_CHECKING:
     from tenure.engine._runtime.greenlets import Thread
     from tenure.errors import TenureError
 
+    LastStep = Callable[[Callable[[], float] | None], None]
+
 __all__ = ["LAST_CALL_S", "Lifecycle"]
 
 logger = get_logger("tenure.engine")
@@ -43,6 +45,7 @@ logger = get_logger("tenure.engine")
 LAST_CALL_S = 2.0  # the wait after a forced stop; ample for a working disk
 PUMP_STOP_S = 1.0
 LONGEST_REST_S = 0.1
+RESERVE_SHARE, LONGEST_RESERVE_S = 0.25, 0.5  # of a shutdown's time, for its last step
 THREAD_BEGINS_S = 0.5
 LONGEST_S = 1e6  # practically unlimited, but still accepted by the standard library's waits
 
@@ -92,6 +95,8 @@ class Lifecycle:
         self._pumps: list[Thread] = []
         self._at_end: collections.deque[Callable[[], None]] = collections.deque()
         self._drained: Callable[[], bool] | None = None
+        self._last_step: tuple[Thread, LastStep] | None = None
+        self._needs_reserve = False
         self._ended = new_flag()
         self._limit_s: dict[str, float] = {}  # set by the first caller of `begin`
         self._at_once = False
@@ -137,11 +142,12 @@ class Lifecycle:
         failure = self.failure
         return Closed("the engine is closed") if failure is None else failure()
 
-    def pump(self, name: str, body: Callable[[], None]) -> None:
+    def pump(self, name: str, body: Callable[[], None]) -> Thread:
         """Run `body` in a thread that ends when it sees `stopped`."""
         thread = new_thread(name, body)
         self._pumps.append(thread)
         thread.start()
+        return thread
 
     def rest(self, seconds: float) -> bool:
         """Sleep on an engine thread, waking early if the engine closes. Returns whether it is closing.
@@ -160,6 +166,25 @@ class Lifecycle:
     def before_stop(self, drained: Callable[[], bool]) -> None:
         """Make a graceful shutdown wait, within its timeout, until `drained` returns True."""
         self._drained = drained
+
+    def last_step(self, after: Thread, step: LastStep, *, needs_reserve: bool) -> None:
+        """Call `step` when the host and the thread `after` have ended, while the directory is still locked.
+
+        Its argument returns the seconds that a graceful shutdown has left. It is None if the stop is forced.
+        With `needs_reserve`, the host does not get all the time: it would use that up whenever a call finds no leader.
+        """
+        self._last_step, self._needs_reserve = (after, step), needs_reserve
+
+    def _take_last_step(self, until: float) -> None:
+        self.stopped = True
+        if self._last_step is None:
+            return
+        (thread, step), self._last_step = self._last_step, None
+        thread.join(PUMP_STOP_S)
+        while self._needs_reserve and thread.is_alive() and not self._at_once and time.monotonic() < until:
+            thread.join(LONGEST_REST_S)
+        if not thread.is_alive():
+            step(None if self._at_once else lambda: 0.0 if self._at_once else until - time.monotonic())
 
     def grace_s(self, timeout_s: Duration | None) -> float:
         """Return how long a shutdown may take before it is forced."""
@@ -250,17 +275,21 @@ class Lifecycle:
         except IndexError:  # another thread was first
             return
         until = time.monotonic() + self._limit_s["s"]
+        reserve_s = min(RESERVE_SHARE * self._limit_s["s"], LONGEST_RESERVE_S) if self._needs_reserve else 0.0
+        joined = None if self._last_step is None else self._last_step[0]
         try:
-            self._drain(until)
+            self._drain(until - reserve_s)
         except Exception:
             logger.exception("could not determine whether all entries are applied")
         try:
-            self._core.close(self._at_once, max(0, int((until - time.monotonic()) * 1e9)))
+            limit_ns = max(0, int((until - reserve_s - time.monotonic()) * 1e9))
+            self._core.close(self._at_once, limit_ns, lambda: self._take_last_step(until))
         except Exception:
             logger.exception("the host did not stop cleanly")
         self.stopped = True
         for thread in self._pumps:
-            thread.join(PUMP_STOP_S)
+            if thread is not joined:
+                thread.join(PUMP_STOP_S)
             if thread.is_alive():
                 logger.warning("thread %s is still busy and is left behind", thread.name)
         self._tasks_due = True

@@ -1,7 +1,7 @@
 """Maps the core's result codes to the errors in `tenure.errors`.
 
 Every submission ends with a code, whose meaning depends on the kind of call. The numbers come from `_raft/types.pxd`,
-`_host/member_state.pxd` and `_storage/error.pxd`. Those from 301 are defined here, for Python state machines. The
+`_host/state/member_state.pxd` and `_storage/error.pxd`. Those from 301 are defined here, for Python state machines. The
 storage layer raises its own errors for a directory that cannot be opened.
 """
 
@@ -241,10 +241,7 @@ class Outcomes:
             case Code.REFUSED:
                 return refusal_from_bytes(value)
             case Code.SKIPPED:
-                return CommandFailed(
-                    f"the state machine raised an exception for the command at index {index}: no member applies it",
-                    index=index,
-                )
+                return command_failed(index, value)
             case Code.NO_ANSWER if call is Call.WRITE:
                 return OutcomeUnknown(
                     f"the state machine applied the command at index {index}, but its answer cannot be passed on: "
@@ -264,6 +261,12 @@ class Outcomes:
                 )
             case Code.REMOVED:
                 return self._not_leader("this member does not belong to the group", leader)
+            case Code.OVERLOADED if value == b"rollbacks":
+                return Overloaded(
+                    "the leader is busy rolling back commands that raised exceptions, and this one was not logged: "
+                    "the leader's notice `rollbacks` names the command",
+                    limit="rollbacks",
+                )
             case Code.OVERLOADED:
                 limit = "uncommitted_bytes" if call is Call.WRITE else "pending_reads"
                 return Overloaded(f"too many requests are in progress: {limit}", limit=limit)
@@ -322,6 +325,15 @@ class Outcomes:
         return NotLeader(f"{message}; ask member {leader}", leader=leader, address=self._addresses.get(leader))
 
 
+def command_failed(index: int, description: bytes | None) -> CommandFailed:
+    """A leader of release 3dd9f532 or older sends no description."""
+    cause = description.decode(errors="replace") if description else "The leader's log has the exception"
+    return CommandFailed(
+        f"the state machine raised an exception for the command at index {index}: no member applies it. {cause}",
+        index=index,
+    )
+
+
 def stopped_by(cause: str | None) -> MemberFailed:
     """The error of a member that has failed for a cause that needs no details."""
     if cause is None or cause not in PASSING_FAILURES:
@@ -356,10 +368,13 @@ def state_diverged(gauges: Mapping[str, int]) -> StateDiverged:
     """The error of a member that found its state different from the leader's."""
     index, own, leader = (gauges.get(name, 0) for name in ("diverged_index", "diverged_hash", "leader_hash"))
     if own == leader:
+        last = max(index, gauges.get("last_index", 0))
         return StateDiverged(
             "this member has stopped for good: its state machine and the leader's do not agree on the command at index"
             f" {index}, which made one of them raise an exception: do they run the same code, and can it still apply"
-            " what older code has applied?",
+            " what older code has applied? Start the code that logged the command. If the whole group has stopped and"
+            f" that does not help, start all members once with the setting skip_failing_up_to={last}. That drops the"
+            " commands that raise, although they may have been acknowledged",
             index=index,
         )
     return StateDiverged(
@@ -389,7 +404,8 @@ def command_raised(gauges: Mapping[str, int]) -> MemberFailed:
         return MemberFailed(
             "this member has stopped for good: its state machine raised an exception for one of several commands in "
             "a batch, and tenure cannot tell which. They are replayed at each start: fix the state machine so that "
-            "it can apply them",
+            f"it can apply them, or start with the setting skip_failing_up_to={gauges.get('last_index', 0)}, which "
+            "drops the commands that raise",
             cause=FAILURES[Code.STATE_MACHINE_BATCH],
         )
     return MemberFailed(

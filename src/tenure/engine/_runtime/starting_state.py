@@ -1,60 +1,136 @@
 """Brings a state machine that is written in Python into the state on top of which its log is applied.
 
 That is the last snapshot, or else the initial state that the directory has stored. Without either, the object must be
-new: a directory of an earlier release has no initial state, and a machine without snapshots cannot be reset.
+new: a directory of an earlier release has no initial state, and a machine without snapshots cannot be reset. A
+replicated object starts from the state that it had at a close, if that is later and can be loaded.
 """
 
 from __future__ import annotations
 
 import contextlib
+import itertools
 import weakref
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._process.fork_gate import get_logger
 from tenure.config import refuse
-from tenure.engine._directory import initial_state_file
+from tenure.engine._directory import closing_snapshots, initial_state_file
+from tenure.engine._runtime.rollbacks import summary_of
 from tenure.errors import StorageError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from tenure._host.python.machine_edge import MachineEdge
+    from tenure.engine._directory.closing_snapshots import ClosingSnapshot
     from tenure.machine import CheckedMachine
 
-__all__ = ["start_machine"]
+__all__ = ["Start", "restore_unless_reached", "start_machine", "usable_closing_snapshots"]
 
 logger = get_logger("tenure.engine")
 
 started: weakref.WeakValueDictionary[int, object] = weakref.WeakValueDictionary()  # by id: they need not be hashable
 
 
-def start_machine(machine: CheckedMachine, edge: MachineEdge, directory: str, *, sync: bool) -> tuple[int, list[bytes]]:
-    """Return the index that the machine has reached, and if that is 0, the snapshot to which a rollback returns."""
+class Start(NamedTuple):
+    """Where a machine has started.
+
+    Attributes:
+        snapshot_index: the host hands out the entries after this index.
+        initial: if that index is 0, the snapshot to which a rollback returns.
+        closed: the closing snapshot that was loaded. The entries that it includes are not applied again.
+    """
+
+    snapshot_index: int
+    initial: list[bytes]
+    closed: ClosingSnapshot | None = None
+
+    @property
+    def closed_index(self) -> int:
+        """The last index that the closing snapshot includes; 0 without one."""
+        return 0 if self.closed is None else self.closed.last_index
+
+
+def usable_closing_snapshots(edge: MachineEdge, directory: str) -> list[ClosingSnapshot]:
+    """Return those after which the log continues, the newest first, and remove the others.
+
+    Call before the host starts.
+    """
+    usable = []
+    for one in closing_snapshots.listed(directory):
+        if one.last_index > edge.first_index and edge.term_at(one.last_index) == one.term:
+            usable.append(one)
+        else:
+            one.remove()
+    return usable
+
+
+def start_machine(
+    machine: CheckedMachine, edge: MachineEdge, directory: str, closed: Sequence[ClosingSnapshot], *, sync: bool
+) -> Start:
+    """Bring the machine into the latest of these states that it can load."""
     is_reused = started.get(id(machine.machine)) is machine.machine
-    index, initial = 0, []
-    if (found := edge.start_with()) is not None:
-        index = found[0]
-        with refusing(f"restore raised an exception for the snapshot at index {index}:"):
-            machine.restore(found[1])
-    elif machine.dumps:
-        with refusing("snapshot raised"):
-            initial = machine.snapshot()
-        if not edge.has_log and not is_reused:
-            initial_state_file.write(directory, initial, sync=sync)
-        elif (stored := initial_state_file.read(directory)) is not None:
-            if stored != initial:
-                path = f"{directory}/{initial_state_file.FILE_NAME}"
-                remedy = ". Let restore accept that snapshot, or delete the file to begin with this object's own state"
-                with refusing(f"restore raised an exception for {path}:", remedy):
-                    machine.restore(stored)
-            initial = stored
-        elif is_reused:
-            warn_of_reuse(machine, f"{directory} has no earlier state to reset it to")
-    elif is_reused:
+    initial = []
+    if machine.dumps and not edge.first_index:
+        initial = reset_to_initial_state(machine, edge, directory, is_reused=is_reused, sync=sync)
+    elif is_reused and not machine.dumps:
         warn_of_reuse(machine, "it cannot be reset without snapshot and restore")
+    loaded = next((one for one in closed if is_loaded(machine, one)), None)
+    if loaded is None and edge.first_index:
+        with refusing(f"restore raised an exception for the snapshot at index {edge.first_index}:"):
+            restore_unless_reached(machine, edge.first_pieces)
+    elif loaded is None and closed:
+        machine.restore(initial)
     with contextlib.suppress(TypeError):  # its `__slots__` allow no weak reference
         started[id(machine.machine)] = machine.machine
-    return index, initial
+    return Start(edge.first_index, initial, loaded)
+
+
+def reset_to_initial_state(
+    machine: CheckedMachine, edge: MachineEdge, directory: str, *, is_reused: bool, sync: bool
+) -> list[bytes]:
+    with refusing("snapshot raised"):
+        initial = machine.snapshot()
+    if not edge.last_index and not is_reused:
+        initial_state_file.write(directory, initial, sync=sync)
+    elif (stored := initial_state_file.read(directory)) is not None:
+        if stored != initial:
+            path = f"{directory}/{initial_state_file.FILE_NAME}"
+            remedy = ". Let restore accept that snapshot, or delete the file to begin with this object's own state"
+            with refusing(f"restore raised an exception for {path}:", remedy):
+                machine.restore(stored)
+        return stored
+    elif is_reused:
+        warn_of_reuse(machine, f"{directory} has no earlier state to reset it to")
+    return initial
+
+
+def restore_unless_reached(machine: CheckedMachine, pieces: Callable[[], Iterable[bytes]]) -> None:
+    """Restore a snapshot. A failure does not count if the machine has that very state.
+
+    The snapshot for a new member may be of the empty state, and a `restore` need not be able to read that.
+    """
+    try:
+        machine.restore(pieces())
+    except Exception:
+        with contextlib.suppress(Exception):
+            if all(own == stored for own, stored in itertools.zip_longest(machine.snapshot(), pieces())):
+                return
+        raise
+
+
+def is_loaded(machine: CheckedMachine, closed: ClosingSnapshot) -> bool:
+    try:
+        machine.restore(closed.read())
+    except Exception as error:  # noqa: BLE001 - as after a deployment was undone
+        logger.warning(
+            "%s cannot be loaded (%s), so the member starts from an earlier state, and runs the later calls again",
+            closed.path,
+            summary_of(error),
+            extra={"event": "closing_snapshot_unreadable"},
+        )
+        return False
+    return True
 
 
 @contextlib.contextmanager

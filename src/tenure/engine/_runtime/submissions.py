@@ -16,7 +16,7 @@ from tenure.engine._runtime.outcome import Code, timed_out
 from tenure.errors import NotLeader, Overloaded, ProposalRefused, Timeout
 
 if TYPE_CHECKING:
-    from tenure._host.python.completions import Claim, CompletionInbox
+    from tenure._host.python.completions import CompletionInbox, SubmissionHandle
     from tenure._host.python.group_core import GroupCore
     from tenure.config import Config, Duration
     from tenure.engine._membership.changes import GroupMembership
@@ -28,7 +28,7 @@ __all__ = ["ENDLESS_S", "ONCE", "REPEATABLE", "Submissions", "check_member_id"]
 
 NO_DEADLINE = -1
 ENDLESS_S = 1e9  # a longer timeout is none
-REPEATABLE, ONCE = 1, 2  # whether a command may be resent, as `DeliverArgument` of `_host/repetition.pxd`
+REPEATABLE, ONCE = 1, 2  # whether a command may be resent, as `DeliverArgument` of `_host/requests/repetition.pxd`
 
 
 class Submissions:
@@ -118,7 +118,7 @@ class Submissions:
 
     def post(
         self, kind: int, data: bytes | None, argument: int, inbox: CompletionInbox, tag: int, wakes: bool = True
-    ) -> Claim:
+    ) -> SubmissionHandle:
         """Submit for an event loop. Unless `wakes`, call `wake` soon."""
         try:
             return self._core.post(kind, data, argument, inbox, tag, wakes)

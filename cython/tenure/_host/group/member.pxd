@@ -1,0 +1,73 @@
+"""One group's replica on this host. Only the loop thread calls anything here, except for reading the gauges.
+
+A *Ready* is one batch of work from the Raft core. The *roster* is the table of the members' addresses (`state/roster.pxd`).
+*Gauges* are the numbers that a member publishes to other threads (`gauges.pxd`).
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+from libcpp.atomic cimport atomic
+
+from tenure._core.applied_index cimport AppliedWord
+from tenure._core.blob cimport Blob
+from tenure._core.lease cimport LeaseWord
+from tenure._core.queue cimport Queue
+from tenure._core.state_machine cimport StateMachine
+from tenure._core.vec cimport Vec
+from tenure._core.wakeup cimport Wakeup
+from tenure._host.state.disk_lag cimport DiskLag
+from tenure._host.state.gauges cimport MemberGauges, gauges_free, gauges_new
+from tenure._host.state.member_state cimport (
+    BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, EVENT_FAILED, EVENT_LEADER_LOST, EVENT_MEMBERS, EVENT_ROLE, EVENT_SLOW_DISK,
+    EVENT_STALLED, EVENT_MEMBERSHIP_STATUS, HASHES_KEPT, OUTCOME_BEGUN_ANEW, OUTCOME_CLOSED, OUTCOME_DIVERGED, OUTCOME_FAILED,
+    OUTCOME_FULL, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_RAISED, OUTCOME_REFUSED,
+    OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, Applied, ApplyBatch, BatchKind, Download, Event, EventKind, SkipEntry, Member,
+    MemberHashes, MemberSnapshots, MemberTime, Outcome, Outgoing, PendingProposal, PendingRead, PythonMachine,
+    SnapshotPeer, StateHash, Transfer,
+)
+from tenure._host.state.roster cimport Roster
+from tenure._host.state.waiter cimport Caller
+from tenure._host.workers.log_writer cimport WriteJob, Writer
+from tenure._host.workers.snapshotter cimport Snapshotter
+from tenure._net.transport cimport Transport
+from tenure._raft.state cimport Raft
+from tenure._raft.types cimport Entry, Message, Snapshot
+from tenure._storage.snapshot_file cimport SnapshotBytes
+
+cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t count, int64_t now_ns) noexcept nogil
+# Proposes the change of membership that is encoded in `payload` (conf_change.pxd). The caller gets OUTCOME_OK once the
+# change is applied here, or at once the error of `raft_propose_conf_change`. Takes ownership of the payload.
+cdef void member_change(Member* m, Blob* payload, bint is_v1, const Caller* caller, int64_t now_ns) noexcept nogil
+# Returns the applied configuration and the members' addresses, encoded by `encode_members`; null if out of memory.
+cdef Blob* member_members(const Member* m) noexcept nogil
+cdef void member_members_changed(Member* m) noexcept nogil
+cdef void member_status_changed(Member* m) noexcept nogil
+cdef void member_peer_fell_silent(Member* m, uint64_t peer) noexcept nogil
+cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept nogil
+# Starts one quorum read (ReadIndex) on behalf of `count` client reads.
+cdef void member_read_batch(Member* m, const Caller* caller, uint64_t count, int64_t now_ns) noexcept nogil
+cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept nogil
+# Call when a connection to or from this peer has opened. Repeats the requests for reads and votes that the peer has not
+# answered.
+cdef void member_reconnected(Member* m, uint64_t peer) noexcept nogil
+# Records in the statistics whether the lease was renewed or has ended since the last call. Call before handling messages
+# that may renew the lease.
+cdef void member_watch_lease(Member* m, int64_t now_ns) noexcept nogil
+cdef void member_tick(Member* m, int64_t now_ns, int64_t monotonic_ns, int64_t stall_limit_ns) noexcept nogil
+# For how many ticks the loop may sleep: up to and including the next tick that does more than advance counters.
+cdef int32_t member_rest_ticks(const Member* m) noexcept nogil
+# Returns the time (CLOCK_MONOTONIC) at which the pending log writes count as stalled; INT64_MAX if none is pending.
+# The loop must tick then, even if `member_rest_ticks` allows a longer sleep.
+cdef int64_t member_due_ns(const Member* m, int64_t stall_limit_ns) noexcept nogil
+cdef void member_written(Member* m, WriteJob* job, int64_t now_ns) noexcept nogil
+cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil
+cdef void member_release(Member* m) noexcept nogil
+
+# ---- functions that apply.pyx calls
+
+# Sends and writes what Raft's next Ready asks for, and queues its committed entries. Returns False if the member has
+# failed.
+cdef bint take_ready(Member* m, int64_t now_ns) noexcept nogil
+# Answers the quorum reads that Raft has confirmed, and whose read index this member has applied.
+cdef void answer_reads(Member* m) noexcept nogil
+cdef void publish_freshness(Member* m, int64_t fresh_ns) noexcept nogil
+cdef void publish_gauges(Member* m) noexcept nogil

@@ -1,0 +1,18 @@
+"""Keeps the group's time running on one host. Loop thread only, once it runs.
+
+The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`).
+"""
+
+from libc.stdint cimport int64_t
+
+from tenure._host.group.member cimport Member
+from tenure._storage.directory cimport Directory
+
+# Call before the host starts. Restores the group's time from the data directory, if an earlier process saved it
+# since the machine last booted.
+cdef void timekeeper_open(Member* m, const Directory* directory) noexcept nogil
+# Call after each Raft message, to advance the state machine's clock to the group's time. A read that the leader has
+# confirmed then sees a time no earlier than the leader's time at the confirmation.
+cdef void timekeeper_catch_up(Member* m) noexcept nogil
+# Call at every tick of the host.
+cdef void timekeeper_tick(Member* m, int64_t now_ns) noexcept nogil

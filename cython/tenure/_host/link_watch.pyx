@@ -1,0 +1,74 @@
+"""Passes what the transport notices about a link on to the groups and to the peer."""
+
+from libc.stdint cimport int64_t, uint64_t
+
+from tenure._core.clock cimport clock_monotonic_ns
+from tenure._host.group.member cimport member_peer_fell_silent
+from tenure._host.host_state cimport Host, own_member, replica_of
+from tenure._host.peers.peer_info cimport PeerInfo, peer_info_of, peer_info_progressed
+from tenure._host.requests.peer_requests cimport peer_requests_cancel
+from tenure._net.silence cimport SILENCE_NS
+from tenure._net.transport cimport PeerStatistics, transport_send_data, transport_statistics
+from tenure._raft.contact cimport raft_note_progress
+from tenure._raft.state cimport Progress, Raft
+from tenure._raft.types cimport LEADER
+
+
+cdef void link_disconnected(void* context, uint64_t peer) noexcept nogil:
+    cdef Host* host = <Host*>context
+    cdef size_t group
+    for group in range(host.replicas.size):
+        peer_requests_cancel(replica_of(host, group).peer_requests, peer)
+
+
+cdef void link_fell_silent(void* context, uint64_t peer) noexcept nogil:
+    member_peer_fell_silent(own_member(<Host*>context), peer)
+
+
+cdef void link_connected(Host* host, uint64_t peer) noexcept nogil:
+    cdef PeerStatistics link
+    if transport_statistics(host.transport, peer, &link) and link.is_silent:
+        transport_send_data(host.transport, peer, DATA_REDIAL, NULL, 0, NULL, 0)
+
+
+cdef void note_progress(Host* host, uint64_t peer, bint only_as_leader) noexcept nogil:
+    """All groups share the connection, so a frame of one delays the heartbeats of all."""
+    cdef Raft* raft
+    cdef size_t group
+    peer_info_progressed(&host.peer_infos, peer, clock_monotonic_ns())
+    for group in range(host.replicas.size):
+        raft = host.replicas.data[group].member.raft
+        if raft.role == LEADER or not only_as_leader:
+            raft_note_progress(raft, peer)
+
+
+cdef void link_progressed(void* context, uint64_t peer) noexcept nogil:
+    cdef Host* host = <Host*>context
+    note_progress(host, peer, False)
+    transport_send_data(host.transport, peer, DATA_PROGRESS, NULL, 0, NULL, 0)
+
+
+cdef void link_progress_reported(Host* host, uint64_t peer) noexcept nogil:
+    # A follower needs no report: the leader's heartbeats arrive as freely as the report did.
+    note_progress(host, peer, True)
+
+
+cdef bint has_stopped_replying(const Host* host, const Raft* raft, const Progress* p, int64_t monotonic_ns) noexcept nogil:
+    cdef const PeerInfo* known
+    if p.silent_ticks * host.config.tick_ns < SILENCE_NS or p.silent_ticks < 3 * raft.config.heartbeat_ticks:
+        return False
+    known = peer_info_of(&host.peer_infos, p.id)
+    return known == NULL or monotonic_ns - known.progressed_ns >= SILENCE_NS
+
+
+cdef void link_check_followers(Host* host, int64_t monotonic_ns) noexcept nogil:
+    # A follower of an earlier release does not notice that the leader's connection is silent, and keeps greeting. A job
+    # that was popped for it would never arrive.
+    cdef const Raft* raft
+    cdef size_t group, i
+    for group in range(host.replicas.size):
+        raft = host.replicas.data[group].member.raft
+        for i in range(raft.progress.size if raft.role == LEADER else 0):
+            if raft.progress.data[i].id != raft.config.id and has_stopped_replying(
+                    host, raft, &raft.progress.data[i], monotonic_ns):
+                peer_requests_cancel(replica_of(host, group).peer_requests, raft.progress.data[i].id)

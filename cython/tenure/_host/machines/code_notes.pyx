@@ -1,0 +1,70 @@
+"""A *code note* is a log entry with the fingerprint of the leader's state machine (`engine/_runtime/fingerprint.py`).
+
+A leader appends one when it is elected, so it costs no write of its own, and every log that has a command of that term
+has the note. A note states a fact about its term. That fact stays true if the entry is overwritten.
+
+A snapshot replaces notes, too. So a member stores the last note before it takes a snapshot
+(`engine/_runtime/code_history.py`), and a leader repeats its note when it offers a snapshot to a peer.
+"""
+
+from libc.stddef cimport size_t
+from libc.stdint cimport int64_t, uint64_t
+
+from tenure._host.machines.skip_entries cimport HOST_CODE_NOTE, host_entry_decode, host_entry_propose
+from tenure._host.state.member_state cimport CodeNote, Member
+from tenure._raft.types cimport ENTRY_NORMAL, LEADER, Entry
+
+
+cdef void code_note_propose(Member* m, int64_t now_ns) noexcept nogil:
+    if m.raft.role != LEADER or m.python.settings.fingerprint == 0:
+        m.python.is_note_due = False
+    elif m.python.noted_term != m.raft.term or m.python.is_note_due:
+        if host_entry_propose(m, HOST_CODE_NOTE, m.python.settings.fingerprint, now_ns):
+            m.python.noted_term = m.raft.term
+            m.python.is_note_due = False
+
+
+cdef uint64_t fingerprint_of(const Member* m, uint64_t term) noexcept nogil:
+    """Returns 0 if it is unknown."""
+    cdef size_t i
+    for i in range(m.python.notes.size):
+        if m.python.notes.data[i].term == term:
+            return m.python.notes.data[i].fingerprint
+    return 0
+
+
+cdef bint code_note_add(Member* m, uint64_t term, uint64_t fingerprint) noexcept nogil:
+    while m.python.notes.size and m.python.notes.data[0].term < m.raft.log.offset_term:
+        m.python.notes.remove(0)
+    return fingerprint_of(m, term) != 0 or m.python.notes.push(CodeNote(term, fingerprint))
+
+
+cdef bint code_notes_collect(Member* m, const Entry* entries, size_t count) noexcept nogil:
+    cdef uint64_t fingerprint
+    cdef size_t i
+    for i in range(count):
+        if host_entry_decode(&entries[i], HOST_CODE_NOTE, &fingerprint) and not code_note_add(m, entries[i].term, fingerprint):
+            return False
+    return True
+
+
+cdef bint is_logged_under_own_code(const Member* m, uint64_t index) noexcept nogil:
+    """Later commands count as well: their leader has applied this one first, perhaps with other code."""
+    cdef const Entry* entry
+    cdef uint64_t checked_term = 0
+    cdef size_t i
+    for i in range(index - m.raft.log.offset - 1, m.raft.log.entries.size):
+        entry = &m.raft.log.entries.data[i]
+        if entry.term != checked_term and entry.kind == ENTRY_NORMAL and entry.data != NULL:
+            if fingerprint_of(m, entry.term) != m.python.settings.fingerprint:
+                return False
+            checked_term = entry.term
+    return m.python.settings.fingerprint != 0
+
+
+cdef bint has_code_changed(const Member* m) noexcept nogil:
+    cdef size_t i
+    for i in range(m.python.notes.size):
+        if m.python.notes.data[i].fingerprint != m.python.settings.fingerprint:
+            return True
+    return False

@@ -1,0 +1,55 @@
+"""Decides what work the thread of a Python state machine gets, and in what order. Loop thread only.
+
+A *dump* is the machine's state, serialized for a snapshot. A *load* reads a snapshot's file back.
+"""
+
+from libc.stddef cimport size_t
+from libc.stdint cimport int64_t, uint64_t
+
+from tenure._core.state_machine cimport StateMachine
+from tenure._core.vec cimport Vec
+from tenure._host.state.member_state cimport ApplyBatch, Member
+from tenure._raft.types cimport Entry, Snapshot
+
+cdef enum:
+    # The first 8 bytes of a serialized state. Chunks follow, each as an 8-byte size and then that many bytes.
+    PIECES_MAGIC = 0x7072757465746E01
+
+# Returns the `StateMachine` that stands in for a Python machine. Its `dump_*` functions read `Pieces`. Its `load_*`
+# functions discard the bytes, so loading only verifies a snapshot file, which the machine's thread reads again. `apply`
+# and `hash` are null.
+cdef StateMachine python_face() noexcept nogil
+
+cdef struct Pieces:
+    # A Python machine's serialized state, as a list of chunks. The machine's thread builds the list. The snapshot
+    # thread reads it, and frees each chunk that it has read.
+    Vec[char*] data
+    Vec[size_t] sizes
+    size_t next
+    size_t at                   # bytes already read of the chunk at `next`, including the 8 bytes of its size prefix
+    bint begun
+
+# If out of memory, `pieces_new` returns null and `pieces_add` returns False.
+cdef Pieces* pieces_new() noexcept nogil
+cdef bint pieces_add(Pieces* pieces, const char* bytes, size_t size) noexcept nogil
+cdef void pieces_free(Pieces* pieces) noexcept nogil    # accepts null
+
+# Call after opening the member. The machine's state includes all entries up to `applied`, and a leader has announced
+# commits up to `passed`. Returns False if out of memory.
+cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nogil
+# Call when `entries` are appended to the log. Returns False if out of memory.
+cdef bint python_appended(Member* m, const Entry* entries, size_t count) noexcept nogil
+# Hands committed entries to the machine's thread. Returns OK, or the code that the member must fail with.
+cdef int python_hand(Member* m) noexcept nogil
+# Makes the machine restore a snapshot received from another member.
+cdef void python_install(Member* m, const Snapshot* snapshot) noexcept nogil
+# Rolls the machine back to this member's last snapshot, and replays the later entries.
+cdef void python_go_back(Member* m, int64_t now_ns) noexcept nogil
+# Call when a command raised halfway, and the machine cannot roll back because it takes no snapshots. Suspends the
+# lease; the machine's state is never read again.
+cdef void python_give_up(Member* m, int64_t now_ns) noexcept nogil
+# Call when the machine's thread has applied everything up to `index`, which may complete a rollback.
+cdef void python_caught_up(Member* m, uint64_t index, int64_t now_ns) noexcept nogil
+# Asks the machine's thread for a snapshot. Returns False if the request cannot be queued yet.
+cdef bint python_ask_dump(Member* m) noexcept nogil
+cdef void apply_batch_free(ApplyBatch* batch) noexcept nogil

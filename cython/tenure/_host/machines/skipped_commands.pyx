@@ -1,0 +1,158 @@
+"""A command that makes a state machine raise is skipped by all members, or by none.
+
+The leader applies first: no member learns of a commit before the leader's machine has applied it
+(`leader_applies_first`). So if the leader's machine raises, no member has applied the command, and the leader decides. It
+proposes a skip entry, rolls back to its last snapshot, and replays the earlier commands. Once the skip entry is
+committed, all members skip the command. That survives restarts, because every log that extends past the command contains
+the skip entry:
+
+    skip entry = an entry that names an earlier index;  committed => no member applies the command there
+
+    passed >= index          =>  some leader's machine has applied the command, or the skip entry was committed before
+    term(index) < first_term =>  some leader's machine may have applied it: it predates the first leader known here
+
+`passed` is the highest commit index that a leader has announced, and `first_term` the term of the first leader that this
+process has known. What the disk has of `passed` trails behind. So the caller of a command from before this process may have
+been answered, and erasing an acknowledged write is worse than stopping needlessly. Such a command counts as applied, unless
+it was logged under this very code (`code_notes.pyx`): a deterministic machine has then raised for it before, too. An
+exception that may come from the environment, such as an OSError, shows nothing of the kind.
+
+With the option `skip_failing_up_to`, an operator overrules all that was known before this process started.
+
+A member whose machine raises for a command that counts as applied uses a ReadIndex to learn how far into the log a skip
+entry could be. If the log has no skip entry up to there, this machine differs from the one that applied the command, and
+the member stops as diverged. The member never decides to skip such a command, even as leader.
+
+If a leader dies before its skip entry commits, the next leader's machine raises too, and that leader decides. If that
+machine does not raise, it is not deterministic. Should the skip entry still commit, members that applied the command roll
+back.
+"""
+
+from libc.stddef cimport size_t
+from libc.stdint cimport int64_t, uint64_t
+
+from tenure._host.machines.code_notes cimport is_logged_under_own_code
+from tenure._host.machines.python_machine cimport python_give_up, python_go_back
+from tenure._host.machines.skip_entries cimport DECISION_SKIP, HOST_SKIP, has_skip_entry, host_entry_propose, skip_decision
+from tenure._host.state.gauges cimport gauge_set
+from tenure._host.state.member_state cimport OUTCOME_DIVERGED, OUTCOME_RAISED, SkipEntry, Member
+from tenure._raft.log cimport log_term
+from tenure._raft.raft cimport raft_read_index
+from tenure._raft.types cimport LEADER, OK
+
+cdef enum:
+    ASK_AGAIN_NS = 300000000    # when to repeat an unanswered ReadIndex: the leader may have died before answering
+
+
+cdef int diverged(Member* m, uint64_t index) noexcept nogil:
+    gauge_set(&m.gauges.diverged_index, index)
+    # this divergence was not found by comparing state hashes, so there are no hashes to report
+    gauge_set(&m.gauges.diverged_hash, 0)
+    gauge_set(&m.gauges.leader_hash, 0)
+    return OUTCOME_DIVERGED
+
+
+cdef uint64_t last_irreversible(const Member* m) noexcept nogil:
+    """The last index that no rollback can undo, because a stored state includes it, or is about to."""
+    return max(m.snapshots.latest.index, m.python.settings.start_index, m.python.dumped_index if m.snapshots.running else 0)
+
+
+cdef int heed(Member* m, int64_t now_ns) noexcept nogil:
+    """Handle newly committed skip entries whose commands were already applied here: roll back, or fail as diverged."""
+    cdef SkipEntry* mark
+    cdef bint again = False
+    cdef size_t i
+    for i in range(m.python.marks.size):
+        mark = &m.python.marks.data[i]
+        if mark.heeded or mark.entry > m.raft.log.committed:
+            continue
+        mark.heeded = True
+        # No rollback is needed in three cases: the machine was not given the command yet; the command raised here, and
+        # the machine waits for this skip entry; or the machine was restored from a snapshot that covers the command.
+        if mark.index > m.python.handed or mark.index == m.python.raised or mark.index <= m.python.restore_index:
+            continue
+        if not m.python.dumps or mark.index <= last_irreversible(m):
+            return diverged(m, mark.index)
+        again = True
+    if again:
+        python_go_back(m, now_ns)
+    return OK
+
+
+cdef bint ask(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
+    """Request a ReadIndex, as an upper bound on the index of a skip entry for the command that raised.
+
+    The answer arrives in `m.python.asked_index`. Returns True if a request was made.
+    """
+    if m.python.asked_ns != 0 and monotonic_ns - m.python.asked_ns < ASK_AGAIN_NS:
+        return False
+    m.python.asked_ns = monotonic_ns
+    m.python.asked_id = m.next_read_id
+    m.next_read_id += 1
+    return raft_read_index(m.raft, m.python.asked_id, now_ns) == OK
+
+
+cdef bint propose(Member* m, int64_t now_ns) noexcept nogil:
+    """As leader, propose to skip the command that raised, once per term. Returns True if this call proposed it."""
+    if m.python.proposed_term == m.raft.term or not host_entry_propose(m, HOST_SKIP, m.python.raised, now_ns):
+        return False            # after a failure, the next `skipping_step` tries again
+    m.python.proposed_term = m.raft.term
+    return True
+
+
+cdef void skipping_raised(Member* m, uint64_t index, bint is_from_environment, int64_t now_ns) noexcept nogil:
+    m.python.raised = index
+    m.python.is_from_environment = is_from_environment
+    m.python.raised_ns[1] = m.python.raised_ns[0]
+    m.python.raised_ns[0] = now_ns
+    m.python.proposed_term = m.python.asked_id = m.python.asked_index = 0
+    m.python.asked_ns = 0
+    if index:
+        gauge_set(&m.gauges.raised_index, index)
+    if m.python.dumps:
+        python_go_back(m, now_ns)
+    else:
+        python_give_up(m, now_ns)
+
+
+cdef bint skipping_is_overloaded(const Member* m, int64_t now_ns) noexcept nogil:
+    """A single rollback refuses nothing, however long it takes: the oldest proposal must have waited for two."""
+    if m.proposals_head == m.proposals.size:
+        return False
+    cdef int64_t began_ns = m.proposals.data[m.proposals_head].began_ns
+    return began_ns < m.python.raised_ns[1] and now_ns - began_ns > m.python.settings.backlog_limit_ns
+
+
+cdef bint is_passed_by_known_leader(const Member* m, uint64_t index) noexcept nogil:
+    """Whether a leader that this process has known has applied or skipped the command."""
+    cdef uint64_t term, last = min(m.python.passed, m.raft.log.committed)
+    return index <= last and log_term(&m.raft.log, last, &term) and 0 < m.python.first_term <= term
+
+
+cdef bint may_be_taken(const Member* m, uint64_t index) noexcept nogil:
+    cdef uint64_t term
+    if index <= m.raft.log.applied or not log_term(&m.raft.log, index, &term):
+        return True
+    if index <= m.python.settings.skip_up_to:
+        return is_passed_by_known_leader(m, index)
+    return index <= m.python.passed or (
+        term < m.python.first_term and (m.python.is_from_environment or not is_logged_under_own_code(m, index)))
+
+
+cdef int skipping_step(Member* m, int64_t now_ns, int64_t monotonic_ns, bint* more) noexcept nogil:
+    cdef uint64_t index = m.python.raised
+    cdef int code = heed(m, now_ns) if m.python.marks.size else <int>OK
+    if code != OK or index == 0:
+        return code
+    if skip_decision(m, index) == DECISION_SKIP:
+        m.python.raised = 0
+        return <int>OK if m.python.dumps else <int>OUTCOME_RAISED
+    if has_skip_entry(m, index):
+        return OK               # wait until the skip entry is committed or overwritten
+    if not may_be_taken(m, index):
+        more[0] = m.raft.role == LEADER and propose(m, now_ns)
+    elif m.python.asked_index == 0:
+        more[0] = ask(m, now_ns, monotonic_ns)
+    elif m.python.asked_index <= m.raft.log.committed:
+        return diverged(m, index)
+    return OK

@@ -1,0 +1,707 @@
+"""Evaluates requests on the leader in order, logs their changes as entries, and answers once that is safe.
+
+A *batch* is the requests evaluated between two entries. They are answered together, once everything that they saw or
+changed is applied here, and a *fence* (a proof that this member still leads) that began after their arrival has succeeded:
+
+    the batch changed something:   its entry is applied
+    the batch changed nothing:     `Batch.seen` is applied, and then the lease is valid, or a ReadIndex is answered
+
+When leadership ends, the machine forgets what it evaluated. A batch whose entry is in the log shares that entry's outcome.
+So does a batch that changed nothing and precedes such an entry: the commit proves that this member led when it evaluated
+both batches. If the next leader evaluated the earlier batch again, a request could see later commands of its own
+connection. All other requests are refused with "not leader", and the forwarder takes them to the next leader.
+
+A pass evaluates for about a millisecond, and queues (*holds*) the remaining requests. Heartbeats must go out on time, and
+followers need about as long to apply an entry as the leader needed to evaluate it.
+
+One request, such as a long script, may pause. Other requests are held until it ends, unless the machine can answer them
+independently. A paused request never shares an entry with earlier requests, which would have to wait for it. Instead the
+paused request is aborted, and restarted once the earlier requests' entry is logged. The same happens to a request that
+would make that entry too large.
+
+Under load, requests are *gathered*, because every entry has a fixed cost on each member. While this leader's entries are
+in flight, new requests are held until there are as many as are in flight:
+
+    held until  held >= under way,  or  they would fill an entry,  or  GATHER_NS have passed
+
+Requests that turn out to change nothing wait too, because none may overtake another. Reads by lease or ReadIndex do not
+come here. A single client never waits, because nothing is in flight when it asks. No request waits for ever: `under_way`
+falls with each applied entry, and the time limit covers a silent quorum. Held requests are treated like other unevaluated
+ones. They are refused when leadership ends, the member stops or a transfer begins, and a graceful stop waits for them.
+
+To *evaluate* a request is to run it against the leader's latest state, so that the log carries only its effects. A *pass*
+is one iteration of the host's loop (`loop.pyx`). A *blocked* request waits on the leader for an event, such as the release
+of a lock. The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`). The *date*
+is the group's time plus a replicated offset, which follows the voters' wall clocks.
+"""
+
+from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
+from libc.stdlib cimport calloc, free
+from libc.string cimport memset
+
+from tenure._core.blob cimport blob_copy, blob_release
+from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns
+from tenure._core.evaluation cimport (
+    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, EVALUATION_TOO_LARGE, EVALUATION_BLOCKED,
+)
+from tenure._core.fence cimport fence
+from tenure._host.group.member cimport (
+    OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_OK, OUTCOME_REFUSED, OUTCOME_UNKNOWN, member_fail,
+    member_propose, member_read,
+)
+from tenure._host.state.gauges cimport gauge_set
+from tenure._host.state.waiter cimport caller_answer, caller_gave_up, caller_put_back, caller_take
+from tenure._raft.group_time cimport raft_begin_time, raft_median_wall_ns, raft_time_ns
+from tenure._raft.guards cimport (
+    GUARD_DEPOSED, GUARD_FENCED, GUARD_INHERITED, GUARD_REFUSED, GUARD_SEEN, guard_on,
+)
+from tenure._raft.raft cimport raft_last_index
+from tenure._raft.types cimport ERR_MEMORY, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_TOO_LARGE, LEADER, OK
+
+cdef enum:
+    HELD_BYTES = 64 << 20
+    # a request that would grow the log entry under construction beyond this size starts a new entry
+    ENTRY_BYTES = 1 << 19
+    COLLECT_EVERY_NS = 100000000
+    CHECK_EVERY_NS = 50000000
+    PASS_NS = 1000000
+    # The longest time that requests wait for more to share their log entry. The value is about one round trip to a
+    # nearby quorum under load.
+    GATHER_NS = 1000000
+    ASIDE_EVERY_NS = 20000000
+    DATE_EVERY_NS = 1000000000
+    MS = 1000000                    # nanoseconds per millisecond
+
+
+cdef Evaluator* evaluator_new(Member* member) noexcept nogil:
+    cdef Evaluator* e
+    if member.machine.evaluation == NULL:
+        return NULL
+    e = <Evaluator*>calloc(1, sizeof(Evaluator))
+    if e != NULL:
+        e.member = member
+        e.machine = member.machine.evaluation
+    return e
+
+
+cdef void evaluator_free(Evaluator* e) noexcept nogil:
+    if e == NULL:
+        return
+    evaluator_end(e)
+    e.held.release()
+    e.waiting.release()
+    e.answer.release()
+    e.aside.release()
+    e.unfenced.release()
+    e.followed.release()
+    free(e)
+
+
+cdef inline bint guarded(const Evaluator* e, int guard) noexcept nogil:
+    """Whether a safety check is enabled. Only a special simulator build can disable one (`_raft/guards.pxd`)."""
+    return guard_on(e.member.raft.config.guards_off, guard)
+
+
+cdef bint evaluator_leads(const Evaluator* e) noexcept nogil:
+    return (
+        e.member.raft.role == LEADER and e.member.raft.own_term_index != 0
+        and (e.member.raft.log.applied >= e.member.raft.own_term_index or not guarded(e, GUARD_INHERITED)))
+
+
+cdef inline void tell(Evaluator* e, const Caller* caller, int32_t code) noexcept nogil:
+    caller_answer(caller, code, 0, e.member.raft.term, e.member.raft.lead, NULL)
+
+
+# ------------------------------------------------------------------------------------------------------------- batches
+
+cdef void batch_answer(Batch* b, int32_t code, uint64_t index) noexcept nogil:
+    """Answer a batch's callers and free it."""
+    cdef const Evaluator* e = b.evaluator
+    cdef Evaluated* one
+    cdef size_t i
+    for i in range(b.evaluated.size):
+        one = &b.evaluated.data[i]
+        if code != OUTCOME_OK:
+            blob_release(one.answer)
+            one.answer = NULL
+        caller_answer(&one.caller, code, index, b.term, e.member.raft.lead, one.answer)
+    b.evaluated.release()
+    free(b)
+
+
+cdef void batch_deposed(Batch* b) noexcept nogil:
+    """Decide the outcome of a batch that changed nothing, after this member has lost leadership.
+
+    The batch's answers are valid only if this member logged an entry after the batch, and that entry commits.
+    """
+    cdef Evaluator* e = b.evaluator
+    if e.own_term != b.term or e.own_last <= b.seen:
+        # no later entry was logged, so the next leader may safely evaluate the requests again
+        batch_answer(b, ERR_NOT_LEADER, 0)
+    elif e.own_committed > b.seen:
+        batch_answer(b, OUTCOME_OK, e.own_committed)
+    elif e.own_loss != OUTCOME_OK:
+        batch_answer(b, <int32_t>ERR_NOT_LEADER if e.own_loss == OUTCOME_LOST else e.own_loss, 0)
+    elif not e.followed.push(b):
+        batch_answer(b, OUTCOME_UNKNOWN, 0)
+
+
+cdef void note_outcome(Evaluator* e, const Batch* b, int32_t code) noexcept nogil:
+    """Record the outcome of batch `b`'s entry, and decide the batches in `followed` that waited for that outcome.
+
+    Call before answering any of `b`'s callers.
+    """
+    cdef Vec[Batch*] followed = e.followed
+    cdef size_t i
+    if b.term != e.own_term:
+        return
+    if code == OUTCOME_OK:
+        e.own_committed = b.seen
+    elif e.own_loss == OUTCOME_OK:
+        e.own_loss = code
+    memset(&e.followed, 0, sizeof(e.followed))
+    for i in range(followed.size):
+        batch_deposed(followed.data[i])
+    followed.release()
+
+
+cdef void batch_logged(
+        Completion* completion, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
+    """Called when the batch's entry is applied, is lost, or has an unknown outcome."""
+    cdef Batch* b = <Batch*>completion
+    blob_release(value)
+    if code == ERR_TOO_LARGE and b.evaluated.size > 1:
+        # only one request was too large, so fail the whole batch with an error that lets the others be retried
+        code = ERR_OVERLOADED
+    if b.seen != 0:                 # `seen` is set only once the log has accepted the batch's entry
+        if b.term == b.evaluator.term:
+            b.evaluator.under_way -= b.evaluated.size
+        note_outcome(b.evaluator, b, code)
+    batch_answer(b, code, index)
+
+
+cdef void batch_fenced(
+        Completion* completion, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
+    """Called when the batch's ReadIndex ends: a quorum has confirmed this member's leadership, or never will."""
+    cdef Batch* b = <Batch*>completion
+    blob_release(value)
+    if code != OUTCOME_OK and code != OUTCOME_CLOSED and code != OUTCOME_FAILED:
+        batch_deposed(b)
+    else:
+        batch_answer(b, code, max(index, b.seen))
+
+
+cdef Batch* open_batch(Evaluator* e) noexcept nogil:
+    """Return the batch that collects newly evaluated requests, creating it if needed. Null if out of memory."""
+    if e.open == NULL:
+        e.open = <Batch*>calloc(1, sizeof(Batch))
+        if e.open != NULL:
+            e.open.evaluator = e
+            e.open.term = e.term
+    return e.open
+
+
+cdef void await_fence(Evaluator* e, Batch* b) noexcept nogil:
+    """Queue a batch that changed nothing, until this member's leadership is confirmed."""
+    b.seen = e.last_logged
+    if b.evaluated.size == 0 or not e.unfenced.push(b):
+        batch_answer(b, ERR_MEMORY, 0)
+
+
+cdef void close_batch(Evaluator* e, int64_t now_ns) noexcept nogil:
+    """End the current batch, and log its changes as one entry. A batch without changes goes to `await_fence`."""
+    cdef Batch* b = open_batch(e)
+    cdef bint failed = b == NULL
+    cdef Blob* entry = NULL
+    cdef Caller caller
+    cdef uint64_t before = raft_last_index(e.member.raft), after
+    if not failed:
+        entry = e.machine.entry(e.member.machine.self, &failed)
+    e.open = NULL
+    if failed:
+        e.machine.refused(e.member.machine.self)
+        if b != NULL:
+            batch_answer(b, ERR_MEMORY, 0)
+        return
+    if entry == NULL:
+        await_fence(e, b)
+        return
+    b.completion.done = batch_logged
+    caller.waiter = NULL
+    caller.completion = &b.completion
+    member_propose(e.member, &entry, &caller, 1, now_ns)
+    after = raft_last_index(e.member.raft)
+    if after == before:
+        # the log refused the entry, and `batch_logged` has already given the error to the batch's callers
+        if guarded(e, GUARD_REFUSED):
+            e.machine.refused(e.member.machine.self)
+        return
+    e.last_logged = b.seen = e.own_last = after
+    e.under_way += b.evaluated.size
+    if e.own_term != b.term:
+        e.own_term = b.term
+        e.own_committed = 0
+        e.own_loss = OUTCOME_OK
+    if not e.machine.logged(e.member.machine.self, after):
+        member_fail(e.member, ERR_MEMORY, OUTCOME_UNKNOWN)
+
+
+cdef void answer_unfenced(Evaluator* e, int64_t now_ns) noexcept nogil:
+    cdef Batch* b
+    cdef Caller caller
+    cdef size_t i = 0, kept = 0
+    cdef bint led
+    if e.unfenced.size == 0:
+        return
+    # One lease check covers all these batches, because the check reads the clock after the batches were evaluated.
+    led = fence(e.member.lease, e.member.applied) >= 0 or not guarded(e, GUARD_FENCED)
+    while i < e.unfenced.size:              # answering a batch may append new batches to the list
+        b = e.unfenced.data[i]
+        i += 1
+        if b.seen > e.member.raft.log.applied and guarded(e, GUARD_SEEN):
+            e.unfenced.data[kept] = b
+            kept += 1
+        elif led:
+            batch_answer(b, OUTCOME_OK, e.member.raft.log.applied)
+        else:
+            b.completion.done = batch_fenced
+            caller.waiter = NULL
+            caller.completion = &b.completion
+            member_read(e.member, &caller, now_ns)
+    e.unfenced.size = kept
+
+
+# ---------------------------------------------------------------------------------------------------------- leadership
+
+cdef void refuse_all(Evaluator* e, Vec[Request]* requests, int32_t code) noexcept nogil:
+    cdef size_t i
+    for i in range(requests.size):
+        blob_release(requests.data[i].request)
+        tell(e, &requests.data[i].caller, code)
+    requests.clear()
+
+
+cdef void stop_evaluating(Evaluator* e, int32_t code) noexcept nogil:
+    """Refuse with `code` all requests whose entry is not in the log."""
+    cdef size_t i
+    cdef Vec[Batch*] unfenced = e.unfenced
+    cdef Vec[Request] waiting = e.waiting
+    if e.term == 0:
+        return
+    e.term = 0
+    memset(&e.unfenced, 0, sizeof(e.unfenced))
+    memset(&e.waiting, 0, sizeof(e.waiting))
+    if e.paused.request != NULL:
+        e.machine.resume(e.member.machine.self, &e.answer, True)
+        blob_release(e.paused.request)
+        e.paused.request = NULL
+        tell(e, &e.paused.caller, code)
+    e.machine.follow(e.member.machine.self)
+    if e.open != NULL:
+        batch_answer(e.open, code, 0)
+        e.open = NULL
+    for i in range(unfenced.size):
+        if code == ERR_NOT_LEADER:
+            batch_deposed(unfenced.data[i])
+        else:
+            batch_answer(unfenced.data[i], code, 0)
+    unfenced.release()
+    refuse_all(e, &waiting, code)
+    waiting.release()
+
+
+cdef void check_clock(Evaluator* e, int64_t now_ns) noexcept nogil:
+    e.now_ms = max(e.now_ms, raft_time_ns(e.member.raft, now_ns) // MS)
+
+
+cdef void begin_time(Evaluator* e, int64_t now_ns) noexcept nogil:
+    """As a new leader, resume the members' shared clock, and its offset to Unix time, from the replicated state."""
+    cdef int64_t time_ms = 0, offset_ms = 0
+    e.machine.instants(e.member.machine.self, &time_ms, &offset_ms)
+    raft_begin_time(e.member.raft, offset_ms * MS, time_ms * MS, now_ns)
+    e.now_ms = time_ms
+    check_clock(e, now_ns)
+
+
+cdef bint follow_role(Evaluator* e, int64_t now_ns) noexcept nogil:
+    """Start or stop evaluating to match this member's Raft role. Returns whether the member evaluates."""
+    cdef const Member* m = e.member
+    if e.term != 0 and (m.raft.role != LEADER or m.raft.term != e.term) and guarded(e, GUARD_DEPOSED):
+        stop_evaluating(e, ERR_NOT_LEADER)
+    if e.term == 0 and evaluator_leads(e) and m.raft.failed == OK:
+        e.term = m.raft.term
+        e.last_logged = m.raft.log.applied
+        e.under_way = 0
+        e.machine.lead(m.machine.self, e.term, m.raft.log.applied)
+        begin_time(e, now_ns)
+        e.machine.agree(m.machine.self, &e.builds, e.now_ms)
+        if e.machine.entry_bytes(m.machine.self):
+            close_batch(e, now_ns)
+    return e.term != 0
+
+
+# ---------------------------------------------------------------------------------------------------------- evaluating
+
+cdef void note_answer(Evaluator* e, const Request* r) noexcept nogil:
+    """Copy `e.answer`, the answer to `r`, into the open batch, where the answer waits until it may be sent."""
+    cdef Batch* b = open_batch(e)
+    cdef Evaluated one
+    one.caller = r.caller
+    one.answer = blob_copy(&e.answer)
+    if b == NULL or one.answer == NULL or not b.evaluated.push(one):
+        blob_release(one.answer)
+        tell(e, &r.caller, OUTCOME_UNKNOWN)         # out of memory: the answer is lost, but the changes may commit
+
+
+cdef void refuse_request(Evaluator* e, const Request* r, int code) noexcept nogil:
+    if code == EVALUATION_TOO_LARGE:
+        tell(e, &r.caller, ERR_TOO_LARGE)
+    else:
+        tell(e, &r.caller, <int32_t>OUTCOME_REFUSED if code == EVALUATION_MALFORMED else <int32_t>ERR_MEMORY)
+
+
+cdef void park(Evaluator* e, const Request* r) noexcept nogil:
+    """Add a blocked request to `waiting`. A caller that gives up during that wait learns that the request had no effect."""
+    cdef size_t at = e.waiting.size
+    if not caller_put_back(&r.caller):
+        e.machine.forget(e.member.machine.self, r.ticket)
+        blob_release(r.request)
+        tell(e, &r.caller, OUTCOME_GIVEN_UP)
+        return
+    while at and e.waiting.data[at - 1].ticket > r.ticket:
+        at -= 1
+    if not e.waiting.insert(at, r[0]):
+        e.machine.forget(e.member.machine.self, r.ticket)
+        blob_release(r.request)
+        tell(e, &r.caller, ERR_MEMORY)
+
+
+cdef inline bint undo_for_own_entry(Evaluator* e, int code) noexcept nogil:
+    """Undo the request that was just evaluated if it needs a log entry of its own. Returns whether it was undone.
+
+    It does if it paused while the batch has earlier requests, or if it overfilled an entry that has their changes.
+    """
+    if code == EVALUATION_PAUSED and e.open != NULL:
+        e.machine.resume(e.member.machine.self, &e.answer, True)
+        return True
+    return code == EVALUATION_DONE and e.machine.withdraw(e.member.machine.self)
+
+
+cdef inline void spare_neighbours(Evaluator* e) noexcept nogil:
+    """If the last request made an entry too large for the log, split off the earlier requests of the open batch.
+
+    Call only if those earlier requests changed nothing. They then need not fail when the log refuses the entry.
+    """
+    cdef Batch* b = e.open
+    if b != NULL and e.machine.entry_bytes(e.member.machine.self) > e.member.raft.config.max_entry_bytes:
+        e.open = NULL
+        await_fence(e, b)
+
+
+cdef void evaluate_one(Evaluator* e, const Request* r, int64_t now_ns) noexcept nogil:
+    """Evaluate one request. Takes ownership of `r.request`."""
+    cdef void* machine = e.member.machine.self
+    cdef uint64_t bytes = e.machine.entry_bytes(machine)
+    cdef int code
+    if bytes and bytes + r.request.size > min(<uint64_t>ENTRY_BYTES, e.member.raft.config.max_entry_bytes // 4):
+        close_batch(e, now_ns)
+    e.answer.clear()
+    code = e.machine.evaluate(machine, r.ticket, r.request.bytes(), r.request.size, e.now_ms, &e.answer)
+    if undo_for_own_entry(e, code):
+        close_batch(e, now_ns)
+        e.answer.clear()
+        code = e.machine.evaluate(machine, r.ticket, r.request.bytes(), r.request.size, e.now_ms, &e.answer)
+    elif bytes == 0:
+        spare_neighbours(e)
+    if code == EVALUATION_PAUSED:
+        e.paused = r[0]
+    elif code == EVALUATION_BLOCKED:
+        park(e, r)
+    else:
+        if code == EVALUATION_DONE:
+            note_answer(e, r)
+        else:
+            refuse_request(e, r, code)
+        blob_release(r.request)
+
+
+cdef void serve_woken(Evaluator* e, int64_t now_ns) noexcept nogil:
+    """Retry the blocked requests (such as BLPOP) that may now succeed or have timed out, ahead of newer requests."""
+    cdef uint64_t ticket
+    cdef size_t low, high, middle
+    cdef Request r
+    while e.paused.request == NULL:
+        ticket = e.machine.woken(e.member.machine.self, e.now_ms)
+        if ticket == 0:
+            return
+        low, high = 0, e.waiting.size
+        while low < high:
+            middle = (low + high) // 2
+            if e.waiting.data[middle].ticket < ticket:
+                low = middle + 1
+            else:
+                high = middle
+        if low == e.waiting.size or e.waiting.data[low].ticket != ticket:
+            e.machine.forget(e.member.machine.self, ticket)
+            continue
+        r = e.waiting.data[low]
+        e.waiting.remove(low)
+        if caller_take(&r.caller):
+            evaluate_one(e, &r, now_ns)
+        else:
+            e.machine.forget(e.member.machine.self, ticket)
+            blob_release(r.request)
+            tell(e, &r.caller, OUTCOME_GIVEN_UP)
+
+
+cdef void evaluate(Evaluator* e, const Request* r, int64_t now_ns) noexcept nogil:
+    evaluate_one(e, r, now_ns)
+    serve_woken(e, now_ns)
+
+
+cdef void hold(Evaluator* e, const Request* r) noexcept nogil:
+    if e.held_bytes + r.request.size > HELD_BYTES or not e.held.push(r[0]):
+        blob_release(r.request)
+        tell(e, &r.caller, ERR_OVERLOADED)
+        return
+    e.held_bytes += r.request.size
+
+
+cdef void drop_evaluated(Evaluator* e) noexcept nogil:
+    e.held.remove(0, e.held_from)
+    e.held_from = 0
+
+
+cdef void refuse_held(Evaluator* e, int32_t code) noexcept nogil:
+    drop_evaluated(e)
+    refuse_all(e, &e.held, code)
+    e.held_bytes = 0
+
+
+cdef bint answer_during_pause(Evaluator* e, const Request* r) noexcept nogil:
+    """Try to answer a request while another is paused. On success, release the request and return True."""
+    cdef Blob* answer
+    e.aside.clear()
+    if not e.machine.while_paused(e.member.machine.self, r.request.bytes(), r.request.size, &e.aside):
+        return False
+    answer = blob_copy(&e.aside)
+    blob_release(r.request)
+    caller_answer(
+        &r.caller, <int32_t>OUTCOME_OK if answer != NULL else <int32_t>ERR_MEMORY, e.member.raft.log.applied, e.term,
+        e.member.raft.lead, answer)
+    return True
+
+
+cdef void answer_held_during_pause(Evaluator* e, int64_t now_ns) noexcept nogil:
+    cdef Vec[Request] held
+    cdef size_t i
+    if e.held.size == 0 or now_ns < e.aside_at_ns:
+        return
+    e.aside_at_ns = now_ns + ASIDE_EVERY_NS
+    drop_evaluated(e)
+    held = e.held
+    memset(&e.held, 0, sizeof(e.held))
+    e.held_bytes = 0
+    for i in range(held.size):
+        if not answer_during_pause(e, &held.data[i]):
+            hold(e, &held.data[i])
+    held.release()
+
+
+cdef inline bint time_is_up(int64_t deadline_ns, size_t count) noexcept nogil:
+    """Whether the deadline has passed, after `count` requests.
+
+    The precise clock is read for every 16th request. The cheap coarse clock is read every time, because one request may
+    take as long as thousands of others.
+    """
+    return clock_monotonic_coarse_ns() > deadline_ns or ((count & 15) == 15 and clock_monotonic_ns() > deadline_ns)
+
+
+cdef inline bint batch_is_small(const Evaluator* e, size_t count, uint64_t bytes) noexcept nogil:
+    """Whether the held requests, plus `count` new ones of `bytes` in total, are few enough to wait for more.
+
+    Together they must be fewer than the requests in flight (`under_way`), and too small to fill an entry.
+    """
+    return e.held.size - e.held_from + count < e.under_way and e.held_bytes + bytes < ENTRY_BYTES
+
+
+cdef inline bint gathers(const Evaluator* e) noexcept nogil:
+    """Whether the requests queued in `held` should keep waiting for more requests to share their log entry."""
+    return e.gather_until_ns != 0 and batch_is_small(e, 0, 0) and clock_monotonic_ns() < e.gather_until_ns
+
+
+cdef void begin_gathering(Evaluator* e, Blob** requests, size_t count, int64_t monotonic_ns) noexcept nogil:
+    """If `requests` would make a small batch, set the deadline until which they wait for more to share their entry.
+
+    Call only when no earlier request is queued in `held`.
+    """
+    cdef uint64_t bytes = 0
+    cdef size_t i
+    e.gather_until_ns = 0
+    if count < e.under_way:
+        for i in range(count):
+            bytes += requests[i].size
+        if batch_is_small(e, count, bytes):
+            e.gather_until_ns = monotonic_ns + GATHER_NS
+
+
+cdef void evaluator_propose(Evaluator* e, Blob** requests, Caller* callers, size_t count, int64_t now_ns) noexcept nogil:
+    cdef bint leads = follow_role(e, now_ns)
+    cdef int64_t deadline_ns = clock_monotonic_ns() + PASS_NS
+    cdef Request r
+    cdef size_t i
+    check_clock(e, now_ns)
+    if leads and e.held.size == 0 and e.paused.request == NULL:
+        begin_gathering(e, requests, count, deadline_ns - PASS_NS)
+    for i in range(count):
+        e.last_ticket += 1
+        r.ticket = e.last_ticket
+        r.request = requests[i]
+        r.caller = callers[i]
+        if e.member.raft.role != LEADER:
+            blob_release(r.request)
+            tell(e, &r.caller, ERR_NOT_LEADER)
+        elif r.request.size > e.member.raft.config.max_entry_bytes:
+            blob_release(r.request)
+            tell(e, &r.caller, ERR_TOO_LARGE)
+        elif (
+            leads and e.paused.request == NULL and e.held.size == 0 and e.gather_until_ns == 0
+            and not time_is_up(deadline_ns, i)
+        ):
+            evaluate(e, &r, now_ns)
+        elif e.paused.request == NULL or not answer_during_pause(e, &r):
+            hold(e, &r)
+    if e.paused.request == NULL and (e.open != NULL or e.machine.entry_bytes(e.member.machine.self)):
+        close_batch(e, now_ns)
+        answer_unfenced(e, now_ns)
+
+
+cdef bint go_on(Evaluator* e, int64_t now_ns) noexcept nogil:
+    """Continue the paused request, then those queued in `held`. Always returns True, so the host's loop runs again."""
+    cdef int64_t deadline_ns = clock_monotonic_ns() + PASS_NS
+    cdef Request r
+    cdef int code
+    cdef size_t count = 0
+    e.gather_until_ns = 0
+    if e.paused.request != NULL:
+        code = e.machine.resume(e.member.machine.self, &e.answer, caller_gave_up(&e.paused.caller))
+        if code == EVALUATION_PAUSED:
+            answer_held_during_pause(e, now_ns)
+            return True
+        r = e.paused
+        e.paused.request = NULL
+        if code == EVALUATION_DONE:
+            note_answer(e, &r)
+        else:
+            refuse_request(e, &r, code)
+        blob_release(r.request)
+        serve_woken(e, now_ns)
+    check_clock(e, now_ns)
+    while e.held_from != e.held.size and e.paused.request == NULL and not time_is_up(deadline_ns, count):
+        r = e.held.data[e.held_from]
+        e.held_from += 1
+        e.held_bytes -= r.request.size
+        if caller_gave_up(&r.caller):       # a blocking command must not take a lock or a job for a client that has left
+            blob_release(r.request)
+            tell(e, &r.caller, OUTCOME_DROPPED)
+        else:
+            evaluate(e, &r, now_ns)
+        count += 1
+    if e.held_from * 2 >= e.held.size:
+        drop_evaluated(e)
+    if e.open != NULL and e.paused.request == NULL:
+        close_batch(e, now_ns)
+    return True
+
+
+cdef bint evaluator_step(Evaluator* e, int64_t now_ns) noexcept nogil:
+    cdef bint more = e.machine.tidy(e.member.machine.self)
+    gauge_set(&e.member.gauges.waiting, e.waiting.size)
+    if e.member.raft.failed != OK:
+        evaluator_end(e)                    # the member has failed or closed: answer all remaining requests
+        return False
+    if not follow_role(e, now_ns):
+        if e.member.raft.role != LEADER:
+            refuse_held(e, ERR_NOT_LEADER)
+        return more
+    if e.paused.request != NULL or (e.held.size != 0 and not gathers(e)):
+        more = go_on(e, now_ns) or more
+    answer_unfenced(e, now_ns)
+    return more
+
+
+cdef void evaluator_end(Evaluator* e) noexcept nogil:
+    cdef bint closed = e.member.raft == NULL or e.member.raft.failed == OK or e.member.raft.failed == OUTCOME_CLOSED
+    cdef int32_t code = <int32_t>OUTCOME_CLOSED if closed else <int32_t>OUTCOME_FAILED
+    cdef size_t i
+    stop_evaluating(e, code)
+    refuse_held(e, code)
+    # these batches depend on an entry whose outcome this member will never learn
+    for i in range(e.followed.size):
+        batch_answer(e.followed.data[i], OUTCOME_UNKNOWN, 0)
+    e.followed.clear()
+
+
+cdef bint evaluator_busy(const Evaluator* e) noexcept nogil:
+    return e.held.size != 0 or e.paused.request != NULL or e.unfenced.size != 0 or e.followed.size != 0
+
+
+# --------------------------------------------------------------------------------------------------------------- ticks
+
+cdef void drop_abandoned(Evaluator* e) noexcept nogil:
+    cdef size_t i = 0, kept = 0
+    cdef Request r
+    while i < e.waiting.size:
+        r = e.waiting.data[i]
+        i += 1
+        if caller_gave_up(&r.caller):
+            e.machine.forget(e.member.machine.self, r.ticket)
+            blob_release(r.request)
+            tell(e, &r.caller, OUTCOME_GIVEN_UP)
+        else:
+            e.waiting.data[kept] = r
+            kept += 1
+    e.waiting.size = kept
+
+
+cdef void follow_date(Evaluator* e, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
+    cdef int64_t wall_ns
+    if monotonic_ns < e.date_at_ns:
+        return
+    e.date_at_ns = monotonic_ns + DATE_EVERY_NS
+    wall_ns = raft_median_wall_ns(e.member.raft, now_ns)
+    if wall_ns != 0:
+        e.machine.date(e.member.machine.self, e.now_ms, wall_ns // MS)
+
+
+cdef void evaluator_tick(Evaluator* e, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
+    if e.member.raft.failed != OK or not follow_role(e, now_ns):
+        return
+    if e.waiting.size and monotonic_ns >= e.check_at_ns:
+        e.check_at_ns = monotonic_ns + CHECK_EVERY_NS
+        drop_abandoned(e)
+    if e.paused.request != NULL:
+        return
+    check_clock(e, now_ns)
+    e.machine.agree(e.member.machine.self, &e.builds, e.now_ms)
+    if monotonic_ns >= e.collect_at_ns and not e.machine.collect(e.member.machine.self, e.now_ms):
+        e.collect_at_ns = monotonic_ns + COLLECT_EVERY_NS
+    follow_date(e, now_ns, monotonic_ns)
+    if e.waiting.size:
+        serve_woken(e, now_ns)
+    if e.open != NULL or e.machine.entry_bytes(e.member.machine.self):
+        close_batch(e, now_ns)
+
+
+cdef inline int64_t until_ns(const Evaluator* e, int64_t instant_ms) noexcept nogil:
+    return INT64_MAX if instant_ms == INT64_MAX else clock_monotonic_ns() + max(instant_ms - e.now_ms, <int64_t>0) * MS
+
+
+cdef int64_t evaluator_due_ns(const Evaluator* e) noexcept nogil:
+    cdef int64_t due_ns
+    if e.term == 0 or e.member.raft.failed != OK:
+        return INT64_MAX
+    due_ns = max(e.collect_at_ns, until_ns(e, e.machine.due_ms(e.member.machine.self)))
+    if e.waiting.size:
+        due_ns = min(due_ns, min(e.check_at_ns, until_ns(e, e.machine.timeout_ms(e.member.machine.self))))
+    return due_ns

@@ -1,0 +1,146 @@
+"""The forwarder takes commands to the leader's log, on this host or another. Loop thread only, once created.
+
+A *pass* is one iteration of the host's loop (`loop.pyx`). A command is *in doubt* if an earlier send of it has an unknown
+outcome. An *interruption* is a pause in sending, after a change of leader or a broken connection (`forwarder.pyx`).
+"""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+
+from tenure._core.blob cimport Blob
+from tenure._core.vec cimport Vec
+from tenure._host.group.member cimport Member
+from tenure._host.requests.evaluator cimport Evaluator
+from tenure._host.requests.repetition cimport Envelope, Shorten
+from tenure._host.requests.request_numbers cimport RequestNumber, RequestNumbers
+from tenure._host.state.waiter cimport Caller, Completion
+from tenure._net.transport cimport Transport
+
+cdef enum:
+    # The size of `Forwarder.answered`, which is indexed by `Delivery.lane` modulo this size. A *lane* is a sequence of
+    # commands that keep their order, such as those of one connection. If two lanes share a slot, a resend in one lane
+    # may seem overtaken by the other lane. That causes more refusals and unknown outcomes, but no wrong outcomes.
+    LANE_SLOTS = 1024
+
+cdef enum DeliveryState:
+    # Where a delivery is kept. Each is one bit, so that `move` can be given several as the expected states.
+    DELIVERY_FREE = 1           # in `Forwarder.free`
+    DELIVERY_ARRIVED = 2        # nowhere yet: it is being admitted
+    DELIVERY_WAITING = 4        # in `Forwarder.waiting`
+    DELIVERY_PROPOSED = 8       # with this member's evaluator or log, which will report an outcome
+    DELIVERY_SENT = 16          # in `Forwarder.sent`
+    DELIVERY_RETURNED = 32      # in `Forwarder.returned`
+    DELIVERY_APPLYING = 64      # in `Forwarder.to_apply`
+
+cdef struct Delivery:
+    # The forwarder's record of one command, from submission until the caller is answered.
+    Completion completion       # must be first: the log's callback casts this field's address to the Delivery
+    Forwarder* forwarder
+    DeliveryState state         # changed only by `move` (forwarder.pyx)
+    Blob* command               # an owned reference, kept for resending
+    # the front end's callbacks for resending the command; null: the command is a plain request, which needs none
+    const Envelope* envelope
+    Caller caller
+    uint64_t number             # the command's position in the order of arrival at this forwarder
+    uint64_t term               # the term whose leader last got the command
+    uint32_t flags              # SubmitFlags (repetition.pxd), and CAME_BACK (forwarder.pyx)
+    uint32_t lost               # the number of terms in which a send of this command had an unknown outcome
+    # The term of the last send with an unknown outcome. 0: there was no such send, or a later leader's answer showed
+    # that no send took effect.
+    uint64_t doubted_term
+    # since when the command may have been executed, on the clock of `aware_ns`; 0: no send has an unknown outcome
+    int64_t doubted_ns
+    uint64_t lane               # commands with the same `lane` (a connection, say) keep their order, even if resent
+    # The next two fields are for a command that may block, such as one that waits for a lock.
+    Shorten shorten             # reduces the command's timeout before a resend; null: the command does not block
+    int64_t timed_from_ns       # CLOCK_MONOTONIC: when the timeout in `command` began; 0: not sent yet
+    # The next three fields hold the result of a command that took effect, in the state DELIVERY_APPLYING.
+    uint64_t index
+    uint64_t index_term
+    Blob* value
+    RequestNumber dedup         # with the flag NUMBERED: assigned when the command first leaves this process
+    Delivery* next              # link in the free list
+
+cdef struct Sent:
+    # A command that was sent to a peer and awaits its answer. The request id on the wire has `generation` in its high
+    # 32 bits, and this struct's position in `Forwarder.sent` in its low 32 bits.
+    Delivery* delivery          # null: this slot is free
+    uint32_t generation
+    uint64_t peer
+    int64_t deadline_ns         # no answer is expected after this; INT64_MAX: no deadline
+    bint given_up               # the peer was told that the caller has given up
+
+cdef struct AbandonedCopy:
+    # One send of a blocking command, which the forwarder has stopped waiting for. The peer must be asked to cancel it.
+    uint64_t peer
+    uint64_t request_id
+
+cdef struct Forwarder:
+    Member* member
+    Transport* transport
+    # Evaluates requests on the leader before they are logged (evaluator.pyx). Null: the state machine has no such step,
+    # and decides each command's result in `apply`.
+    Evaluator* evaluator
+    uint64_t incarnation        # identifies this process, so that a late answer cannot match another process's request
+    int64_t pass_ns             # CLOCK_MONOTONIC at the start of the loop's current pass
+    int64_t awake_ns            # the time of the last tick, on the clock that keeps running during a suspension
+    bint closing                # `forwarder_end` was called, so new commands are refused
+    bint is_inconsistent        # a delivery was in an unexpected state, so the next step stops the member
+    uint64_t last_number
+    Vec[Delivery*] waiting      # the commands that were not sent yet, in order of arrival
+    size_t waiting_head
+    uint64_t waiting_bytes
+    Vec[Delivery*] returned     # the commands to resend, unsorted; they are sent before those in `waiting`
+    uint64_t term               # the last term for which anything was sent
+    uint64_t ended_term         # the leaders of this and earlier terms accept no more commands
+    uint32_t under_way          # the number of commands sent to the leader of `term` that have no outcome yet
+    # After a change of leader, a broken connection or a lost answer: when to stop waiting for answers, and resend the
+    # unanswered commands that are repeatable. INT64_MAX: no such wait is in progress.
+    int64_t repeat_ns
+    # the sends that the leader of `term` must be asked to cancel, before any further command is sent
+    Vec[AbandonedCopy] abandoned
+    Vec[Sent] sent
+    Vec[uint32_t] free_slots
+    uint32_t sent_count
+    uint32_t patient_count      # how many sent commands may block, and so have no deadline
+    Vec[Delivery*] to_apply     # commands that took effect, but are not applied here yet
+    RequestNumbers dedup_numbers
+    Vec[Blob*] payloads         # `payloads` and `callers` are reusable buffers for `propose_here`
+    Vec[Caller] callers
+    Delivery* free
+    # For each `Delivery.lane`, modulo LANE_SLOTS: the highest `Delivery.number` among the successful commands with the
+    # flag ONCE. A ONCE command with a lower number was overtaken, and is not resent.
+    uint64_t answered[LANE_SLOTS]
+
+# Returns null if out of memory.
+cdef Forwarder* forwarder_new(
+    Member* member, Transport* transport, Evaluator* evaluator, uint64_t incarnation) noexcept nogil
+# Call after `forwarder_end`, or before the loop has started. Accepts null.
+cdef void forwarder_free(Forwarder* f) noexcept nogil
+
+# Submits a command, and takes ownership of the blob. The caller is answered exactly once, at once or later. `waiter.pxd`
+# describes how a caller gives up.
+cdef void forwarder_submit(Forwarder* f, Blob* command, const Caller* caller, uint32_t flags) noexcept nogil
+# Like `forwarder_submit`, but commands with the same `lane`, such as those of one connection, keep their order.
+# `envelope` has the front end's callbacks for resending the command, and may be null.
+cdef void forwarder_submit_in_lane(
+    Forwarder* f, Blob* command, const Caller* caller, uint32_t flags, uint64_t lane, const Envelope* envelope) noexcept nogil
+# Call once in each iteration of the host's loop. Sends the waiting commands, if there is a leader that accepts them.
+cdef void forwarder_step(Forwarder* f, int64_t monotonic_ns) noexcept nogil
+# Call after applying entries. Answers the callers that waited until their commands were applied here. Returns whether
+# waiting commands could be proposed at once.
+cdef bint forwarder_applied(Forwarder* f) noexcept nogil
+cdef void forwarder_tick(Forwarder* f, int64_t monotonic_ns) noexcept nogil
+# When `forwarder_tick` is next needed (CLOCK_MONOTONIC); 0: at once, INT64_MAX: no tick is needed.
+cdef int64_t forwarder_due_ns(const Forwarder* f) noexcept nogil
+# Whether any command is yet to be sent, answered by a peer, or applied here (`to_apply`). False once the member has
+# failed.
+cdef bint forwarder_busy(const Forwarder* f) noexcept nogil
+# Call after the member has stopped. Answers all remaining callers; later commands are refused at once.
+cdef void forwarder_end(Forwarder* f) noexcept nogil
+
+# Handles a DATA_ANSWER frame from a peer.
+cdef void forwarder_answer(Forwarder* f, const char* bytes, uint32_t size) noexcept nogil
+# Call when the connection to this peer has broken or was replaced, so commands may be lost. Answers may still arrive.
+cdef void forwarder_commands_lost(Forwarder* f, uint64_t peer) noexcept nogil
+# Call when a new connection from this peer has opened: answers on the previous connection may be lost.
+cdef void forwarder_answers_lost(Forwarder* f, uint64_t peer) noexcept nogil

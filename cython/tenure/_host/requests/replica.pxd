@@ -1,0 +1,19 @@
+"""`Replica`: a host's state for one of its groups. Loop thread only, once it runs.
+
+Group 0 is the host's first group. It defines the membership of all groups (see `group_sync.pyx`), and is the only one
+that front ends use.
+"""
+
+from tenure._host.group.member cimport Member
+from tenure._host.requests.evaluator cimport Evaluator
+from tenure._host.requests.forwarder cimport Forwarder
+from tenure._host.requests.peer_requests cimport PeerRequests
+
+cdef struct Replica:
+    Member* member
+    # Runs requests on the leader, which then logs only their effects. Null if the state machine has no such step, and
+    # runs its commands in `apply`.
+    Evaluator* evaluator
+    Forwarder* forwarder
+    PeerRequests* peer_requests
+    bint awake                  # the group may have work, so the loop's next pass visits it

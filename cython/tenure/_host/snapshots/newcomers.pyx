@@ -1,0 +1,52 @@
+"""A peer that applies old entries need not reach the state that this leader has:
+
+- A member with an empty log applies them to the state of its own new object, whose `__init__` may have changed.
+- After a deployment, the peer runs them with new code, while this leader has started from a state that old code made.
+
+Such a peer gets a snapshot. The leader drops the messages with those entries, which Raft takes for a loss and repeats. It
+takes a snapshot if it has none that is late enough, and removes the entries from memory. Raft then offers the snapshot.
+
+Only entries that are applied here are held back, so a commit never waits for itself. If this member cannot take a snapshot,
+the peer gets the entries.
+"""
+
+from libc.stdint cimport uint64_t
+
+from tenure._host.machines.code_notes cimport has_code_changed
+from tenure._host.state.member_state cimport Member
+from tenure._raft.log cimport log_term
+from tenure._raft.raft cimport raft_note_snapshot
+from tenure._raft.replication cimport is_voter
+from tenure._raft.types cimport MSG_APP, MSG_SNAP, Message
+
+
+cdef bint is_founding_with(const Member* m, uint64_t peer) noexcept nogil:
+    """Whether the peer has just founded the group. Only a founder can be a voter while its log is empty."""
+    cdef uint64_t term
+    return log_term(&m.raft.log, 1, &term) and term == m.raft.term and is_voter(m.raft, peer)
+
+
+cdef uint64_t needed_snapshot(const Member* m, uint64_t peer, uint64_t after) noexcept nogil:
+    """The index that a snapshot must cover for a peer that is to get the entries after `after`; 0 if it needs none."""
+    if after < m.python.settings.start_index and has_code_changed(m):
+        return m.python.settings.start_index
+    return 1 if after == 0 and m.python.settings.has_own_start and not is_founding_with(m, peer) else 0
+
+
+cdef bint newcomers_hold_back(Member* m, const Message* message) noexcept nogil:
+    cdef uint64_t needed = 0
+    if message.type == MSG_SNAP:
+        m.python.is_note_due = m.python.noted_term == m.raft.term
+        needed = needed_snapshot(m, message.to, message.snapshot.index)
+    elif message.type == MSG_APP and message.entries.size:
+        needed = needed_snapshot(m, message.to, message.index)
+    if needed == 0 or needed > m.raft.log.applied or not m.python.dumps or m.snapshots.every == 0:
+        return False
+    if m.snapshots.latest.index < needed:
+        m.snapshots.requested = max(m.snapshots.requested, needed)
+        return not m.snapshots.has_failed
+    if m.python.handed >= needed:       # a rollback may still need the entries
+        # Raft has refused the snapshot before if its entries were not durable yet.
+        raft_note_snapshot(m.raft, m.snapshots.latest.index, &m.snapshots.latest.configuration)
+        m.snapshots.compact_to = max(m.snapshots.compact_to, needed)
+    return True

@@ -1,0 +1,130 @@
+"""The log writer: takes every job that is queued, writes them as one batch, syncs once, and hands them back in order.
+
+While one fdatasync runs, new jobs queue up; the next batch takes them all. That is all that group commit needs: no timer,
+no tuning, and an idle disk never waits. A failed write or sync is never repeated: its jobs and all later jobs come back
+with the error code, and the loop fails their members. An idle writer checks once a second that the log file still exists.
+"""
+
+from libc.stdint cimport int64_t, uint32_t
+from libc.stdlib cimport free
+from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
+
+from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
+from tenure._core.wakeup cimport LoopWakeup, loop_wakeup_notify, wakeup_notify, wakeup_wait
+from tenure._host.workers.worker cimport Worker, worker_start, worker_stop, worker_take_done
+from tenure._raft.types cimport entries_release
+from tenure._storage.error cimport STORAGE_OK, STORAGE_REMOVED
+from tenure._storage.file_seam cimport file_await_descriptors
+from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_check_name, wal_flush, wal_segments
+
+cdef enum:
+    # If the log has more segment files than this, which is rare, the group that still needs the oldest file is asked to
+    # take a snapshot, so that the file can be removed.
+    MAX_SEGMENTS = 8
+    IDLE_CHECK_NS = 1000000000
+
+
+cdef void write_job_free(WriteJob* job) noexcept nogil:
+    if job != NULL:
+        entries_release(&job.entries)
+        free(job.snapshot)
+        free(job)
+
+
+cdef int write_batch(Wal* wal, WriteJob** jobs, size_t count) noexcept nogil:
+    cdef int code
+    cdef size_t i
+    for i in range(count):
+        if jobs[i].snapshot != NULL:
+            code = wal_add_snapshot(wal, jobs[i].group, jobs[i].snapshot)
+            if code != STORAGE_OK:
+                return code
+        code = wal_add(
+            wal, jobs[i].group, &jobs[i].hard if jobs[i].has_hard else NULL, jobs[i].entries.data, jobs[i].entries.size)
+        if code != STORAGE_OK:
+            return code
+    return wal_flush(wal)
+
+
+cdef void find_oldest_pin(Writer* writer) noexcept nogil:
+    cdef uint32_t group = 0
+    cdef bint pinned = wal_segments(<Wal*>writer.wal, &group) > MAX_SEGMENTS
+    # relaxed: the loop polls `pinned_by`, and a stale value causes at most one needless snapshot
+    writer.pinned_by.store(1 + <int64_t>group if pinned else 0, memory_order_relaxed)
+
+
+cdef void rest(Writer* writer) noexcept nogil:
+    """Sleep until there is a job. After a second without one, check that the log's file still exists.
+
+    A member whose directory was removed must stop answering reads, even if it never writes.
+    """
+    cdef int64_t until_ns = clock_monotonic_ns() + IDLE_CHECK_NS
+    wakeup_wait(&writer.wakeup, until_ns)
+    if clock_monotonic_ns() >= until_ns and wal_check_name(<Wal*>writer.wal) == STORAGE_REMOVED:
+        # relaxed: the loop polls `idle_failure`, which orders no other memory
+        writer.idle_failure.store(STORAGE_REMOVED, memory_order_relaxed)
+
+
+cdef void* writer_body(void* argument) noexcept nogil:
+    cdef Writer* writer = <Writer*><Worker*>argument
+    cdef WriteJob* jobs[MAX_JOBS]
+    cdef size_t count, i
+    cdef int code
+    file_await_descriptors(&writer.stopping)
+    while True:
+        count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_JOBS)
+        if count == 0:
+            # acquire: pairs with the release in `worker_stop`. So one more pop sees every job that was pushed before the
+            # stop.
+            if writer.stopping.load(memory_order_acquire) != 0:
+                count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_JOBS)
+                if count == 0:
+                    return NULL
+            else:
+                rest(writer)
+                continue
+        # relaxed: a gauge that the loop reads to notice a disk that stalls
+        writer.busy_since_ns.store(clock_monotonic_ns(), memory_order_relaxed)
+        code = write_batch(<Wal*>writer.wal, jobs, count)
+        find_oldest_pin(writer)
+        writer.busy_since_ns.store(0, memory_order_relaxed)
+        writer.batches.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+        writer.jobs.fetch_add(count, memory_order_relaxed)  # relaxed: statistics
+        for i in range(count):
+            jobs[i].code = code
+            queue_push(&writer.done, jobs[i])  # cannot fail: the queue has capacity for all jobs in flight
+        loop_wakeup_notify(writer.loop)
+
+
+cdef Writer* writer_start(Wal* wal, LoopWakeup* loop) noexcept nogil:
+    cdef Writer* writer = writer_new()
+    if writer == NULL:
+        return NULL
+    writer.wal = wal
+    if not worker_start(writer, loop, b"tenure-log", MAX_JOBS, MAX_JOBS, writer_body):
+        writer_free(writer)
+        return NULL
+    return writer
+
+
+cdef bint writer_push(Writer* writer, WriteJob* job) noexcept nogil:
+    if writer.in_flight >= MAX_JOBS or queue_push(&writer.todo, job) != PUSHED:
+        return False
+    writer.in_flight += 1
+    wakeup_notify(&writer.wakeup)
+    return True
+
+
+cdef size_t writer_take_done(Writer* writer, WriteJob** jobs, size_t limit) noexcept nogil:
+    return worker_take_done(writer, <void**>jobs, limit)
+
+
+cdef void free_job(void* job) noexcept nogil:
+    write_job_free(<WriteJob*>job)
+
+
+cdef void writer_stop(Writer* writer) noexcept nogil:
+    if writer != NULL:
+        worker_stop(writer, free_job)
+        writer_free(writer)

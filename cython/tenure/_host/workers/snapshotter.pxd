@@ -1,0 +1,81 @@
+"""A host's snapshot thread. It reads and writes snapshot files, and does other small jobs that may wait for a disk.
+
+A *dump* is a state machine's frozen state, which is read out as bytes. A *load* is a state that is built from such bytes,
+apart from the machine's live state (_core/state_machine.pxd). The *loop* is the host's event loop, which queues the jobs.
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+
+from tenure._core.state_machine cimport StateMachine
+from tenure._core.vec cimport Vec
+from tenure._core.wakeup cimport LoopWakeup
+from tenure._host.workers.worker cimport Worker
+from tenure._raft.types cimport Snapshot
+from tenure._storage.directory cimport Directory
+from tenure._storage.snapshot_file cimport SnapshotBytes
+
+cdef enum:
+    SNAPSHOT_STOPPED = 299      # a value of `SnapshotJob.code`: the host stopped before the job was done
+
+cdef enum SnapshotJobKind:
+    JOB_WRITE = 1               # writes `dump` as `snapshot`'s file; removes snapshots with an index below `keep_from`
+    # Reads up to `wanted` bytes at `offset` of `snapshot`'s file into `chunk`, for `peer`. On entry, `bytes_of` has the
+    # size and checksum of the file that the peer has partly received; on return, those of the local file. If the two
+    # files differ, `offset` becomes 0.
+    JOB_SERVE = 2
+    # Writes `chunk` at `offset` of the file that `bytes_of` identifies. After the last chunk, loads the file into `load`.
+    JOB_STORE = 3
+    JOB_DISCARD = 4             # frees `load`. The job is not returned to the loop
+    # Finds a partly received snapshot with an index above `snapshot.index`. On return, `snapshot` and `bytes_of` identify
+    # the file, and `offset` is its valid length. If none can be resumed, `snapshot.index` is 0 and the group's partial
+    # files are removed.
+    JOB_RESUME = 5
+    JOB_FORGET = 6              # removes the group's partly received files. The job is not returned to the loop
+    JOB_IDENTIFY = 7            # writes `member_id` and `start_counter` to the directory's identity file
+    # Writes `ahead_ns` to disk (_storage/time_note.pxd). That is the clock that the group's members share for TTLs,
+    # minus this host's lease clock (`clock_now_ns`). The job is not returned to the loop.
+    JOB_NOTE_TIME = 8
+
+cdef struct SnapshotJob:
+    int32_t kind                # SnapshotJobKind
+    uint32_t group
+    # `snapshot.index` and `snapshot.term` name the file. The JOB_STORE of the last chunk fills in the rest of
+    # `snapshot`, from the file.
+    Snapshot snapshot
+    StateMachine machine        # supplies the dump and load functions; `machine.self` is passed only to `load_begin`
+    int32_t code                # StorageCode, MachineCode or SNAPSHOT_STOPPED, filled in by the thread
+    void* dump                  # JOB_WRITE: the state to write; the job owns it until the thread has read it
+    uint64_t keep_from
+    uint64_t peer
+    uint64_t offset
+    SnapshotBytes bytes_of
+    # JOB_SERVE: the peer's request carried a file's size and checksum (`bytes_of`), so the reply carries them too
+    bint in_full
+    size_t wanted
+    Vec[char] chunk
+    # Owned by the job. After the JOB_STORE of the last chunk: a complete, verified state whose snapshot file is
+    # durable. For JOB_DISCARD: the state to free.
+    void* load
+    uint64_t bytes
+    uint64_t member_id
+    uint64_t start_counter
+    int64_t ahead_ns
+    int64_t took_ns
+
+
+cdef extern from "tenure/_host/workers/snapshotter.hpp" namespace "tenure" nogil:
+    cdef cppclass Snapshotter(Worker):
+        const void* directory   # const Directory*
+
+    Snapshotter* snapshotter_new() noexcept
+    void snapshotter_free(Snapshotter* snapshotter) noexcept
+
+
+# Starts the thread. Null if memory runs out or no thread can be started. Both arguments are borrowed.
+cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop) noexcept nogil
+# Queues a job, and takes it over. Loop thread only. False: too many jobs are queued, and the caller keeps `job`.
+cdef bint snapshotter_push(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil
+cdef SnapshotJob* snapshotter_take_done(Snapshotter* snapshotter) noexcept nogil      # the next finished job, or null
+cdef void snapshot_job_free(SnapshotJob* job) noexcept nogil
+# Aborts the running job at its next chunk, and joins the thread. Call it after the loop has ended.
+cdef void snapshotter_stop(Snapshotter* snapshotter) noexcept nogil

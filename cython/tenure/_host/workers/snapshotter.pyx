@@ -1,0 +1,466 @@
+"""The snapshot thread: writes a dump to a file while the loop keeps running, and reports when it is durable.
+
+A *dump* is a state machine's frozen state, which is read out as bytes (_core/state_machine.pxd). The *loop* is the host's
+event loop. To *serve* a file is to read chunks of it for another member.
+
+The loop calls `dump_begin` between two entries, which fixes the state to be dumped, and hands the dump over. From then on
+only this thread reads and closes the dump, while the loop applies entries. So the loop never waits for a snapshot, and no
+two threads share a dump.
+
+When a snapshot is sent to another member, the sender's thread reads chunks of the file. The receiver's thread writes them,
+verifies the whole file, builds the state separately from the machine, and makes the file durable. The loops carry the
+chunks, and the receiver's loop adopts the state.
+
+Jobs run one at a time, in order. A failed job leaves no file, except for a partly received one, which survives restarts
+and is resumed. The loop decides whether a failure stops the member. A file is verified before it is first served, so that
+the sender finds any damage, and can write a new snapshot. A served file stays open for a while, so a transfer survives the
+file's deletion. The thread never touches a member, the log or a socket.
+"""
+
+from libc.stdint cimport int64_t, uint32_t
+from libc.stdlib cimport free
+from libc.string cimport memset
+from libcpp.atomic cimport memory_order_acquire
+
+from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
+from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
+from tenure._core.state_machine cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK
+from tenure._core.vec cimport Vec
+from tenure._core.wakeup cimport LoopWakeup, loop_wakeup_notify, wakeup_notify, wakeup_wait
+from tenure._host.workers.worker cimport Worker, worker_start, worker_stop, worker_take_done
+from tenure._storage.directory cimport Directory, directory_identify
+from tenure._storage.error cimport (
+    STORAGE_CORRUPT, STORAGE_MEMORY, STORAGE_MISUSE, STORAGE_OK, StorageError, storage_code_of,
+)
+from tenure._storage.file_seam cimport file_await_descriptors
+from tenure._storage.snapshot_file cimport (
+    ReceivedName, SnapshotBytes, SnapshotName, SnapshotSink, SnapshotSource, snapshot_append, snapshot_append_raw,
+    snapshot_bytes, snapshot_check, snapshot_create, snapshot_drop_received, snapshot_finish, snapshot_list_received,
+    snapshot_open, snapshot_open_received, snapshot_publish, snapshot_read, snapshot_read_raw, snapshot_receive,
+    snapshot_remove_below, snapshot_sink_close, snapshot_sink_keep, snapshot_source_close,
+)
+from tenure._storage.time_note cimport time_note_write
+
+cdef enum:
+    # The most jobs in flight, so that the `done` queue never overflows. Only jobs that return to the loop count.
+    MAX_JOBS = 1024
+    CHUNK_BYTES = 256 << 10
+    # a snapshot file that was opened for peers is closed once no peer has requested it for this long
+    SERVED_FOR_NS = 30000000000
+
+cdef struct Served:
+    uint32_t group
+    SnapshotName name
+    SnapshotSource* source
+    SnapshotBytes bytes
+    int64_t used_ns
+
+cdef struct Incoming:
+    uint32_t group
+    ReceivedName received
+    SnapshotSink* sink
+
+cdef struct Archive:
+    # The files that the thread keeps open between jobs.
+    Vec[Served] served
+    Vec[Incoming] incoming
+
+
+cdef void snapshot_job_free(SnapshotJob* job) noexcept nogil:
+    if job != NULL:
+        if job.dump != NULL:
+            job.machine.dump_close(job.dump)
+        if job.load != NULL:
+            job.machine.load_close(job.load)
+        job.chunk.release()
+        free(job)
+
+
+cdef bint stopping(Snapshotter* snapshotter) noexcept nogil:
+    # acquire: pairs with the release store in `worker_stop`, so the jobs pushed before that store are visible
+    return snapshotter.stopping.load(memory_order_acquire) != 0
+
+
+cdef int write_chunks(Snapshotter* snapshotter, SnapshotJob* job, SnapshotSink* sink) noexcept nogil:
+    cdef Vec[char] chunk
+    cdef int code = MACHINE_OK
+    memset(&chunk, 0, sizeof(chunk))
+    while code == MACHINE_OK:
+        if stopping(snapshotter):
+            code = SNAPSHOT_STOPPED
+            break
+        chunk.clear()
+        code = job.machine.dump_read(job.dump, &chunk, CHUNK_BYTES)
+        if code == MACHINE_OK or code == MACHINE_END:
+            job.bytes += chunk.size
+            if snapshot_append(sink, chunk.data, chunk.size) != STORAGE_OK:
+                code = sink.error.code
+    chunk.release()
+    # close the dump before the file is synced, so that the dump's memory can be freed without waiting for the disk
+    job.machine.dump_close(job.dump)
+    job.dump = NULL
+    return STORAGE_OK if code == MACHINE_END else code
+
+
+cdef int write_file(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil:
+    cdef const Directory* directory = <const Directory*>snapshotter.directory
+    cdef StorageError error
+    cdef SnapshotSink* sink = snapshot_create(directory, job.group, &job.snapshot, &error)
+    cdef int code
+    if sink == NULL:
+        return error.code
+    code = write_chunks(snapshotter, job, sink)
+    if code == STORAGE_OK:
+        code = snapshot_finish(sink)
+    snapshot_sink_close(sink)
+    if code == STORAGE_OK:
+        code = snapshot_remove_below(directory, job.group, job.keep_from, &error)
+    return code
+
+
+# ------------------------------------------------------------------------------------------ sending and receiving files
+
+cdef SnapshotName name_of(const SnapshotJob* job) noexcept nogil:
+    cdef SnapshotName name
+    name.index = job.snapshot.index
+    name.term = job.snapshot.term
+    return name
+
+
+cdef bint same_bytes(const SnapshotBytes* one, const SnapshotBytes* other) noexcept nogil:
+    return one.size == other.size and one.checksum == other.checksum
+
+
+cdef void close_unused(Archive* archive, int64_t now_ns) noexcept nogil:
+    """Close the snapshot files that were opened for peers, but not requested lately.
+
+    A removed file takes disk space for as long as it is open.
+    """
+    cdef size_t i = archive.served.size
+    while i > 0:
+        i -= 1
+        if now_ns - archive.served.data[i].used_ns > SERVED_FOR_NS:
+            snapshot_source_close(archive.served.data[i].source)
+            archive.served.remove(i)
+
+
+cdef int read_through(Snapshotter* snapshotter, SnapshotSource* source, Vec[char]* chunk) noexcept nogil:
+    cdef int code
+    while True:
+        code = SNAPSHOT_STOPPED if stopping(snapshotter) else snapshot_read(source, chunk)
+        if code != STORAGE_OK or chunk.size == 0:
+            return code
+
+
+cdef int open_served(
+        Snapshotter* snapshotter, Archive* archive, SnapshotJob* job, Served** found) noexcept nogil:
+    """Set `found` to the file that the job asks for.
+
+    A file that is not open yet is opened and verified. Returns a StorageCode.
+    """
+    cdef const Directory* directory = <const Directory*>snapshotter.directory
+    cdef StorageError error
+    cdef Served added
+    cdef int code
+    cdef size_t i
+    for i in range(archive.served.size):
+        found[0] = &archive.served.data[i]
+        if found[0].group == job.group and found[0].name.index == job.snapshot.index and (
+                found[0].name.term == job.snapshot.term):
+            return STORAGE_OK
+    added.group = job.group
+    added.name = name_of(job)
+    added.source = snapshot_open(directory, job.group, &added.name, &error)
+    if added.source == NULL:
+        return error.code
+    code = read_through(snapshotter, added.source, &job.chunk)
+    if code == STORAGE_OK:
+        code = snapshot_bytes(added.source, &added.bytes)
+    if code == STORAGE_OK and not archive.served.push(added):
+        code = STORAGE_MEMORY
+    if code != STORAGE_OK:
+        snapshot_source_close(added.source)
+        return code
+    found[0] = &archive.served.data[archive.served.size - 1]
+    return STORAGE_OK
+
+
+cdef int serve(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noexcept nogil:
+    cdef Served* found = NULL
+    cdef int code = open_served(snapshotter, archive, job, &found)
+    job.chunk.clear()
+    if code != STORAGE_OK:
+        return code
+    found.used_ns = clock_monotonic_ns()
+    if job.in_full and not same_bytes(&job.bytes_of, &found.bytes):
+        job.offset = 0
+    job.bytes_of = found.bytes
+    return snapshot_read_raw(found.source, job.offset, job.wanted, &job.chunk)
+
+
+cdef void drop_incoming(Archive* archive, uint32_t group) noexcept nogil:
+    cdef size_t i = archive.incoming.size
+    while i > 0:
+        i -= 1
+        if archive.incoming.data[i].group == group:
+            snapshot_sink_close(archive.incoming.data[i].sink)
+            archive.incoming.remove(i)
+
+
+cdef int forget(Archive* archive, const Directory* directory, uint32_t group) noexcept nogil:
+    cdef StorageError error
+    drop_incoming(archive, group)
+    return snapshot_drop_received(directory, group, &error)
+
+
+cdef int receive(
+        Archive* archive, const Directory* directory, uint32_t group, const ReceivedName* received, uint64_t offset
+) noexcept nogil:
+    """Open the file that the group is receiving, for writing at `offset`. Returns a StorageCode."""
+    cdef StorageError error
+    cdef Incoming added
+    added.group = group
+    added.received = received[0]
+    added.sink = snapshot_receive(directory, group, received, offset, &error)
+    if added.sink == NULL:
+        return error.code
+    if archive.incoming.push(added):
+        return STORAGE_OK
+    snapshot_sink_close(added.sink)
+    return STORAGE_MEMORY
+
+
+cdef SnapshotSink* incoming(Archive* archive, const SnapshotJob* job) noexcept nogil:
+    """Return the partly received file to append the job's chunk to; null if it is not open at the job's offset."""
+    cdef Incoming* found
+    cdef size_t i
+    for i in range(archive.incoming.size):
+        found = &archive.incoming.data[i]
+        if found.group == job.group and found.received.name.index == job.snapshot.index and (
+                found.received.name.term == job.snapshot.term and same_bytes(&found.received.bytes, &job.bytes_of)
+                and found.sink.offset == job.offset):
+            return found.sink
+    return NULL
+
+
+cdef int sound_bytes(
+        Snapshotter* snapshotter, SnapshotJob* job, const ReceivedName* received, uint64_t* offset) noexcept nogil:
+    """Set `offset` to the end of a partial file's last valid chunk, before any footer. Returns a StorageCode."""
+    cdef StorageError error
+    cdef SnapshotSource* source = snapshot_open_received(
+        <const Directory*>snapshotter.directory, job.group, received, &error)
+    cdef int code = STORAGE_OK
+    offset[0] = 0
+    if source == NULL:
+        return error.code
+    while code == STORAGE_OK:
+        offset[0] = source.offset
+        code = SNAPSHOT_STOPPED if stopping(snapshotter) else snapshot_read(source, &job.chunk)
+        if job.chunk.size == 0:
+            break
+    snapshot_source_close(source)
+    # STORAGE_CORRUPT is no error here: reading a partial file always ends with that code
+    return STORAGE_OK if code == STORAGE_CORRUPT else code
+
+
+cdef int resume(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noexcept nogil:
+    cdef const Directory* directory = <const Directory*>snapshotter.directory
+    cdef Vec[ReceivedName] names
+    cdef ReceivedName best
+    cdef StorageError error
+    cdef uint64_t above = job.snapshot.index, offset = 0
+    cdef int code
+    memset(&names, 0, sizeof(names))
+    memset(&job.snapshot, 0, sizeof(job.snapshot))
+    drop_unfinished(archive, job.group)
+    code = snapshot_list_received(directory, job.group, &names, &error)
+    if code == STORAGE_OK and names.size == 1 and names.data[0].name.index > above:
+        best = names.data[0]
+        code = sound_bytes(snapshotter, job, &best, &offset)
+        if code == STORAGE_OK and offset > 0:
+            code = receive(archive, directory, job.group, &best, offset)
+        if code == STORAGE_OK and offset > 0:
+            job.snapshot.index = best.name.index
+            job.snapshot.term = best.name.term
+            job.bytes_of = best.bytes
+            job.offset = offset
+    names.release()
+    job.chunk.clear()
+    if job.snapshot.index == 0 and code != SNAPSHOT_STOPPED:
+        # Nothing can be resumed: there are several partial files, an outdated one, or no valid one. Remove them.
+        forget(archive, directory, job.group)
+    return SNAPSHOT_STOPPED if code == SNAPSHOT_STOPPED else STORAGE_OK
+
+
+cdef void drop_unfinished(Archive* archive, uint32_t group) noexcept nogil:
+    """Close the group's partly received files, but keep them on disk."""
+    cdef size_t i = archive.incoming.size
+    while i > 0:
+        i -= 1
+        if archive.incoming.data[i].group == group:
+            snapshot_sink_keep(archive.incoming.data[i].sink)
+            archive.incoming.remove(i)
+
+
+cdef int load_received(
+        Snapshotter* snapshotter, SnapshotSink* sink, const Directory* directory, SnapshotJob* job) noexcept nogil:
+    """Verify a completely received file, and build its state in `job.load`. Returns a value for `job.code`."""
+    cdef StorageError error
+    cdef SnapshotName name = name_of(job)
+    cdef SnapshotSource* source = snapshot_check(sink, directory, job.group, &name, &error)
+    cdef int code = STORAGE_OK, machine = MACHINE_OK
+    if source == NULL:
+        return error.code
+    job.snapshot = source.snapshot
+    job.load = job.machine.load_begin(job.machine.self)
+    if job.load == NULL:
+        machine = MACHINE_NO_MEMORY
+    while machine == MACHINE_OK:
+        code = SNAPSHOT_STOPPED if stopping(snapshotter) else snapshot_read(source, &job.chunk)
+        if code != STORAGE_OK:
+            break
+        if job.chunk.size == 0:
+            machine = job.machine.load_end(job.load)
+            break
+        machine = job.machine.load_feed(job.load, job.chunk.data, job.chunk.size)
+    snapshot_source_close(source)
+    if machine != MACHINE_OK:
+        code = STORAGE_CORRUPT if machine == MACHINE_MALFORMED else STORAGE_MEMORY
+    return code
+
+
+cdef int store(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noexcept nogil:
+    cdef const Directory* directory = <const Directory*>snapshotter.directory
+    cdef ReceivedName received
+    cdef SnapshotSink* sink
+    cdef int code
+    if job.offset == 0:
+        forget(archive, directory, job.group)
+        received.name = name_of(job)
+        received.bytes = job.bytes_of
+        code = receive(archive, directory, job.group, &received, 0)
+        if code != STORAGE_OK:
+            return code
+    sink = incoming(archive, job)
+    if sink == NULL:
+        return STORAGE_MISUSE
+    job.bytes = job.chunk.size
+    code = snapshot_append_raw(sink, job.chunk.data, job.chunk.size)
+    if code == STORAGE_OK and sink.offset < job.bytes_of.size:
+        return code
+    if code == STORAGE_OK:
+        code = load_received(snapshotter, sink, directory, job)
+    if code == STORAGE_OK:
+        code = snapshot_publish(sink)
+    if code != STORAGE_OK and job.load != NULL:
+        job.machine.load_close(job.load)
+        job.load = NULL
+    if code == SNAPSHOT_STOPPED:
+        drop_unfinished(archive, job.group)
+    else:
+        drop_incoming(archive, job.group)
+    return code
+
+
+cdef void archive_release(Archive* archive) noexcept nogil:
+    cdef size_t i
+    for i in range(archive.served.size):
+        snapshot_source_close(archive.served.data[i].source)
+    archive.served.release()
+    for i in range(archive.incoming.size):
+        snapshot_sink_keep(archive.incoming.data[i].sink)
+    archive.incoming.release()
+
+
+cdef int identify(Snapshotter* snapshotter, const SnapshotJob* job) noexcept nogil:
+    """Store the job's member id and start counter in the directory's identity file.
+
+    Once the log is open, no other thread writes the identity file.
+    """
+    cdef int result = directory_identify(
+        <Directory*><void*>snapshotter.directory, job.member_id, job.start_counter)
+    return <int>STORAGE_OK if result == 0 else <int>storage_code_of(result)
+
+
+cdef int run(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noexcept nogil:
+    if job.kind == JOB_WRITE:
+        return write_file(snapshotter, job)
+    if job.kind == JOB_SERVE:
+        return serve(snapshotter, archive, job)
+    if job.kind == JOB_RESUME:
+        return resume(snapshotter, archive, job)
+    if job.kind == JOB_IDENTIFY:
+        return identify(snapshotter, job)
+    return store(snapshotter, archive, job)
+
+
+cdef bint is_answered(const SnapshotJob* job) noexcept nogil:
+    return job.kind != JOB_DISCARD and job.kind != JOB_FORGET and job.kind != JOB_NOTE_TIME
+
+
+# ----------------------------------------------------------------------------------------------------------- the thread
+
+cdef void* snapshotter_body(void* argument) noexcept nogil:
+    cdef Snapshotter* snapshotter = <Snapshotter*><Worker*>argument
+    cdef SnapshotJob* job
+    cdef Archive archive
+    cdef int64_t began
+    memset(&archive, 0, sizeof(archive))
+    file_await_descriptors(&snapshotter.stopping)
+    while True:
+        if stopping(snapshotter):
+            archive_release(&archive)
+            return NULL
+        began = clock_monotonic_ns()
+        close_unused(&archive, began)
+        if queue_pop_batch(&snapshotter.todo, <void**>&job, 1) == 0:
+            wakeup_wait(&snapshotter.wakeup, began + SERVED_FOR_NS if archive.served.size else -1)
+            continue
+        if is_answered(job):
+            job.code = run(snapshotter, &archive, job)
+            job.took_ns = clock_monotonic_ns() - began
+            queue_push(&snapshotter.done, job)      # cannot fail: `done` has capacity for all jobs in flight
+            loop_wakeup_notify(snapshotter.loop)
+            continue
+        if job.kind == JOB_FORGET:
+            forget(&archive, <const Directory*>snapshotter.directory, job.group)
+        elif job.kind == JOB_NOTE_TIME:
+            time_note_write(
+                (<const Directory*>snapshotter.directory).path, job.group, clock_now_ns(), job.ahead_ns)
+        snapshot_job_free(job)
+
+
+cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop) noexcept nogil:
+    cdef Snapshotter* snapshotter = snapshotter_new()
+    if snapshotter == NULL:
+        return NULL
+    snapshotter.directory = directory
+    if not worker_start(snapshotter, loop, b"tenure-snapshot", 2 * MAX_JOBS, MAX_JOBS, snapshotter_body):
+        snapshotter_free(snapshotter)
+        return NULL
+    return snapshotter
+
+
+cdef bint snapshotter_push(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil:
+    cdef bint answered = is_answered(job)   # read before the push, after which the thread may free the job
+    if (answered and snapshotter.in_flight >= MAX_JOBS) or queue_push(&snapshotter.todo, job) != PUSHED:
+        return False
+    snapshotter.in_flight += answered
+    wakeup_notify(&snapshotter.wakeup)
+    return True
+
+
+cdef SnapshotJob* snapshotter_take_done(Snapshotter* snapshotter) noexcept nogil:
+    cdef SnapshotJob* job = NULL
+    worker_take_done(snapshotter, <void**>&job, 1)
+    return job
+
+
+cdef void free_job(void* job) noexcept nogil:
+    snapshot_job_free(<SnapshotJob*>job)
+
+
+cdef void snapshotter_stop(Snapshotter* snapshotter) noexcept nogil:
+    if snapshotter != NULL:
+        worker_stop(snapshotter, free_job)
+        snapshotter_free(snapshotter)

@@ -1,0 +1,50 @@
+"""Measures for how long each peer has been silent or unreachable. `silence.pxd` explains why."""
+
+from libc.stdint cimport int64_t
+
+from tenure._core.clock cimport clock_monotonic_ns
+from tenure._net.connections cimport connection_close
+from tenure._net.transport_state cimport CLOSE_SILENT, OPEN, Peer, Transport
+
+cdef enum:
+    LONGEST_GAP_NS = 1000000000
+
+
+cdef inline bint is_connected(const Peer* peer) noexcept nogil:
+    return peer.outbound != NULL and peer.outbound.state == OPEN
+
+
+cdef void replace(Transport* t, Peer* peer) noexcept nogil:
+    """Close this host's own connection too: it may be as dead, and must carry the request that the peer dial again."""
+    cdef bint is_new = not peer.statistics.is_silent
+    peer.silence.waited_ns = 0
+    peer.statistics.is_silent = True
+    if peer.inbound != NULL:
+        connection_close(t, peer.inbound, CLOSE_SILENT)
+    if is_connected(peer):
+        connection_close(t, peer.outbound, CLOSE_SILENT)
+    if is_new:
+        t.callbacks.fell_silent(t.callbacks.context, peer.id)
+
+
+cdef void silence_tick(Transport* t, int64_t monotonic_ns) noexcept nogil:
+    cdef int64_t passed_ns = min(monotonic_ns - t.ticked_ns, <int64_t>LONGEST_GAP_NS) if t.ticked_ns else 0
+    cdef Peer* peer
+    cdef size_t i = 0
+    t.ticked_ns = monotonic_ns
+    while not t.closing and i < t.peers.size:
+        peer = t.peers.data[i]
+        i += 1
+        peer.silence.unheard_ns += passed_ns
+        peer.silence.unconnected_ns = 0 if is_connected(peer) else peer.silence.unconnected_ns + passed_ns
+        # The wait goes on without an inbound connection: the peer may not know that this end was closed.
+        peer.silence.waited_ns = peer.silence.waited_ns + passed_ns if peer.inbound != NULL or is_connected(peer) else 0
+        if peer.silence.waited_ns >= SILENCE_NS:
+            replace(t, peer)
+
+
+cdef void silence_reported(Transport* t, Peer* peer) noexcept nogil:
+    # A young connection is not the one that the report means. It is there if both hosts have noticed silence.
+    if is_connected(peer) and clock_monotonic_ns() - peer.outbound.since_ns >= SILENCE_NS // 2:
+        connection_close(t, peer.outbound, CLOSE_SILENT)
+        peer.silence.unconnected_ns = SILENCE_NS    # it has carried nothing for that long

@@ -1,0 +1,35 @@
+"""Postpones the election timeout and the check of the quorum while a frame is arriving. `contact.pxd` explains why."""
+
+from libc.stdint cimport int64_t, uint64_t
+
+from tenure._raft.progress cimport progress_of
+from tenure._raft.state cimport Progress, Raft
+from tenure._raft.types cimport FOLLOWER, LEADER
+
+cdef enum:
+    # Progress counts for this many election timeouts after the last whole message. A leader that gets nothing through
+    # for longer serves no client, and must be replaced.
+    MAX_TIMEOUTS = 10
+
+
+cdef inline int64_t limit_ticks(const Raft* r) noexcept nogil:
+    return MAX_TIMEOUTS * <int64_t>r.config.election_ticks
+
+
+cdef void raft_note_progress(Raft* r, uint64_t id) noexcept nogil:
+    cdef Progress* p
+    if r.role == LEADER:
+        p = progress_of(r, id)
+        # `silent_ticks` stays, so that only a member that really replies is chosen as a successor
+        if p != NULL and p.silent_ticks < limit_ticks(r):
+            p.recent_active = True
+    elif r.role == FOLLOWER and r.lead == id and r.excused_ticks + r.leader_silent_ticks < limit_ticks(r):
+        r.excused_ticks += r.leader_silent_ticks
+        r.leader_silent_ticks = 0
+        r.election_elapsed = 0
+
+
+cdef void contact_on_candidate(Raft* r, uint64_t id) noexcept nogil:
+    # A host that has stopped leading this group may still send large frames for other groups.
+    if r.lead == id:
+        r.excused_ticks = limit_ticks(r)

@@ -1,0 +1,16 @@
+"""MONITOR: shows a client the commands of this member's clients, each line within a tick of the clock.
+
+A client that cannot keep up is closed, as with Redis.
+"""
+
+from libc.stdint cimport uint32_t
+
+from tenure._redis.connections.state.types cimport Client, ClientSide
+from tenure._store.tree.node cimport Key
+
+cdef bint monitor(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil      # False without memory
+cdef void stop_monitoring(ClientSide* s, Client* c) noexcept nogil
+# Records a client's request, if any monitor is attached.
+cdef void show_request(ClientSide* s, const Client* c, const Key* arguments, uint32_t count) noexcept nogil
+# Sends a monitor the lines since the last tick. False: it is too slow.
+cdef bint tell_monitor(ClientSide* s, Client* c) noexcept nogil

@@ -1,0 +1,260 @@
+"""PING, HELLO, AUTH, SELECT and other commands about a connection or this member.
+
+They read no keys, and only those facts about the member that it publishes for all threads. Replies have the texts and shapes
+that clients of Redis expect.
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint32_t
+from libc.stdio cimport snprintf
+
+from tenure._core.vec cimport Vec
+from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_map, emit_raw, emit_simple, resp_integer
+from tenure._redis.call cimport (
+    FLAG_ADMIN, FLAG_DANGEROUS, FLAG_FAST, FLAG_NO_SCRIPT, FLAG_PUBSUB, GROUP_CLUSTER, GROUP_CONNECTION, GROUP_PUBSUB,
+    GROUP_SERVER, GROUP_TRANSACTIONS,
+)
+from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
+from tenure._redis.connections.diagnostics.monitors cimport stop_monitoring
+from tenure._redis.connections.local.authentication cimport default_needs_password, greet, recognise
+from tenure._redis.connections.local.client_commands cimport client, set_name
+from tenure._redis.connections.local.command_docs cimport command_about_commands
+from tenure._redis.connections.local.config_commands cimport config
+from tenure._redis.connections.local.info cimport info, redis_mode, server_version
+from tenure._redis.connections.local.operator_commands cimport operate
+from tenure._redis.connections.pushes.subscriptions cimport pubsub, subscribe, unsubscribe, unsubscribe_all
+from tenure._redis.connections.pushes.tracking cimport stop_tracking
+from tenure._redis.connections.routing.cluster cimport cluster, confirm_group, put_store_fields
+from tenure._redis.connections.routing.sentinel cimport role, role_of, sentinel
+from tenure._redis.connections.state.types cimport (
+    HEARS_ALL, SESSION_AUTH, SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_DISCARD, SESSION_ECHO, SESSION_EXEC,
+    SESSION_HELLO, SESSION_INFO, SESSION_MULTI, SESSION_OPERATION, SESSION_PING, SESSION_PSUBSCRIBE, SESSION_PUBSUB,
+    SESSION_PUNSUBSCRIBE, SESSION_QUIT, SESSION_RESET, SESSION_ROLE, SESSION_SELECT, SESSION_SENTINEL, SESSION_SSUBSCRIBE,
+    SESSION_SUBSCRIBE, SESSION_SUNSUBSCRIBE, SESSION_UNSUBSCRIBE, SESSION_UNWATCH, SESSION_WATCH, forget_parts, forget_watched,
+)
+from tenure._redis.connections.state.wording cimport bulk_text, error, is_word, text_key, wrong_arity
+from tenure._redis.table cimport declare_session
+from tenure._store.tree.node cimport OWN_DATABASE
+
+
+# ------------------------------------------------------------------------------------------------- the client's identity
+
+cdef bint auth(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+    if count > 3:
+        return error(&c.output, b"ERR syntax error")
+    if count == 2 and not default_needs_password(s):
+        return error(
+            &c.output, b"ERR AUTH <password> called without any password configured for the default user. "
+            b"Are you sure your configuration is correct?")
+    if not recognise(s, c, text_key(b"default") if count == 2 else arguments[1], arguments[count - 1]):
+        return error(&c.output, b"WRONGPASS invalid username-password pair or user is disabled.")
+    c.knows_group = False
+    return emit_simple(&c.output, b"OK")
+
+
+cdef bint hello(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef Vec[char]* out = &c.output
+    cdef int64_t version = c.protocol
+    cdef const Key* user = NULL
+    cdef const Key* name = NULL
+    cdef const Key* group = NULL
+    cdef bint has_groups = s.front.store.share.count != 0
+    cdef uint32_t i = 2
+    if count >= 2:
+        if not resp_integer(arguments[1].bytes, arguments[1].size, &version):
+            return error(out, b"ERR Protocol version is not an integer or out of range")
+        if version < 2 or version > 3:
+            return error(out, b"NOPROTO unsupported protocol version")
+    while i < count:
+        if is_word(&arguments[i], b"auth") and i + 2 < count:
+            user = &arguments[i + 1]
+            i += 3
+        elif has_groups and is_word(&arguments[i], b"group") and i + 2 < count:
+            group = &arguments[i + 1]
+            i += 3
+        elif is_word(&arguments[i], b"setname") and i + 1 < count:
+            name = &arguments[i + 1]
+            i += 2
+        else:
+            return syntax_in_hello(out, &arguments[i])
+    if user != NULL and not recognise(s, c, user[0], user[1]):
+        return error(out, b"WRONGPASS invalid username-password pair or user is disabled.")
+    if not c.authenticated:
+        return error(
+            out, b"NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH "
+            b"<user> <pass> option can be used to authenticate the client and select the RESP protocol version at the "
+            b"same time")
+    c.knows_group = c.knows_group and user == NULL
+    if group != NULL and not confirm_group(s, c, group):
+        return False
+    if group != NULL and not c.knows_group:
+        return True
+    if name != NULL and not set_name(c, name):
+        return True
+    c.protocol = <int32_t>version
+    return (
+        emit_map(out, 7 + (s.front.groups != 1) + 4 * has_groups, c.protocol)
+        and bulk_text(out, b"server") and bulk_text(out, b"redis")
+        and bulk_text(out, b"version") and bulk_text(out, server_version())
+        and bulk_text(out, b"proto") and emit_integer(out, c.protocol)
+        and bulk_text(out, b"id") and emit_integer(out, <int64_t>c.id)
+        and bulk_text(out, b"mode") and bulk_text(out, redis_mode(s.front))
+        and bulk_text(out, b"role") and bulk_text(out, role_of(s.front))
+        and bulk_text(out, b"modules") and emit_array(out, 0)
+        and (s.front.groups == 1 or (bulk_text(out, b"groups") and emit_integer(out, s.front.groups)))
+        and (not has_groups or put_store_fields(s, c))
+    )
+
+
+cdef bint syntax_in_hello(Vec[char]* out, const Key* option) noexcept nogil:
+    cdef char text[256]
+    snprintf(text, sizeof(text), b"ERR Syntax error in HELLO option '%.*s'", <int>min(option.size, <uint32_t>128), option.bytes)
+    return error(out, text)
+
+
+# ---------------------------------------------------------------------------------------------------- other commands
+
+cdef bint ping(Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+    if count > 2:
+        return wrong_arity(&c.output, b"ping", NULL, 0)
+    if c.subscriptions.size and c.protocol == 2:          # in the same form as the messages of a subscription
+        return emit_array(&c.output, 2) and bulk_text(&c.output, b"pong") and (
+            emit_bulk(&c.output, arguments[1].bytes, arguments[1].size) if count == 2 else bulk_text(&c.output, b""))
+    if count == 2:
+        return emit_bulk(&c.output, arguments[1].bytes, arguments[1].size)
+    return emit_raw(&c.output, b"+PONG\r\n", 7)
+
+
+cdef bint select(Client* c, const Key* argument) noexcept nogil:
+    cdef int64_t number = 0
+    if not resp_integer(argument.bytes, argument.size, &number):
+        return error(&c.output, b"ERR value is not an integer or out of range")
+    if number > 2147483647 or number < -2147483648:
+        return error(&c.output, b"ERR value is out of range, value must between -2147483648 and 2147483647")
+    if not 0 <= number < OWN_DATABASE:
+        return error(&c.output, b"ERR DB index is out of range")
+    c.database = <uint32_t>number
+    return emit_simple(&c.output, b"OK")
+
+
+cdef bint reset(ClientSide* s, Client* c) noexcept nogil:
+    """RESET: return the client to the state of a new connection."""
+    forget_parts(&c.transaction)
+    forget_watched(&c.transaction)
+    unsubscribe_all(s, c)
+    stop_tracking(s, c)
+    stop_monitoring(s, c)
+    c.hearing = HEARS_ALL
+    c.database = 0
+    c.protocol = 2
+    c.name_size = 0
+    c.no_touch = c.knows_group = False
+    greet(s, c)
+    return emit_simple(&c.output, b"RESET")
+
+
+cdef bint session_execute(
+        ClientSide* s, Client* c, const Command* what, const Key* arguments, uint32_t count) noexcept nogil:
+    if what.session == SESSION_PING:
+        return ping(c, arguments, count)
+    if what.session == SESSION_ECHO:
+        return emit_bulk(&c.output, arguments[1].bytes, arguments[1].size)
+    if what.session == SESSION_AUTH:
+        return auth(s, c, arguments, count)
+    if what.session == SESSION_HELLO:
+        return hello(s, c, arguments, count)
+    if what.session == SESSION_CLIENT:
+        return client(s, c, arguments, count)
+    if what.session == SESSION_CONFIG:
+        return config(s, c, arguments, count)
+    if what.session == SESSION_COMMAND:
+        return command_about_commands(&c.output, c.protocol, s.front.store.share, arguments, count)
+    if what.session == SESSION_INFO:
+        return info(s, c, arguments, count)
+    if what.session == SESSION_ROLE:
+        return role(s, c)
+    if what.session == SESSION_SENTINEL:
+        return sentinel(s, c, arguments, count)
+    if what.session == SESSION_SUBSCRIBE:
+        return subscribe(s, c, arguments, count, TO_CHANNEL)
+    if what.session == SESSION_PSUBSCRIBE:
+        return subscribe(s, c, arguments, count, TO_PATTERN)
+    if what.session == SESSION_SSUBSCRIBE:
+        return subscribe(s, c, arguments, count, TO_SHARD)
+    if what.session == SESSION_UNSUBSCRIBE:
+        return unsubscribe(s, c, arguments, count, TO_CHANNEL)
+    if what.session == SESSION_PUNSUBSCRIBE:
+        return unsubscribe(s, c, arguments, count, TO_PATTERN)
+    if what.session == SESSION_SUNSUBSCRIBE:
+        return unsubscribe(s, c, arguments, count, TO_SHARD)
+    if what.session == SESSION_PUBSUB:
+        return pubsub(s, c, arguments, count)
+    if what.session == SESSION_RESET:
+        return reset(s, c)
+    if what.group == GROUP_CLUSTER and s.front.store.share.count:
+        return cluster(s, c, what, arguments, count)
+    if what.session == SESSION_OPERATION:
+        return operate(s, c, what, arguments, count)
+    if what.session == SESSION_QUIT:
+        c.closing = True
+        return emit_simple(&c.output, b"OK")
+    return select(c, &arguments[1])
+
+
+declare_session(b"auth", SESSION_AUTH, -2, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_CONNECTION, b"1.0.0",
+                b"Authenticates the connection.")
+declare_session(
+    b"client", SESSION_CLIENT, -2, 0, GROUP_CONNECTION, b"2.4.0", b"Shows and controls the clients of this member.")
+declare_session(b"command", SESSION_COMMAND, -1, 0, GROUP_SERVER, b"2.8.13", b"Describes the commands.")
+declare_session(b"config", SESSION_CONFIG, -2, FLAG_ADMIN | FLAG_DANGEROUS, GROUP_SERVER, b"2.0.0",
+                b"Shows the settings of this member, and changes those of the group.")
+declare_session(
+    b"discard", SESSION_DISCARD, 1, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_TRANSACTIONS, b"2.0.0",
+    b"Discards the commands queued since MULTI.")
+declare_session(b"echo", SESSION_ECHO, 2, FLAG_FAST, GROUP_CONNECTION, b"1.0.0", b"Returns its argument.")
+declare_session(
+    b"exec", SESSION_EXEC, 1, FLAG_NO_SCRIPT, GROUP_TRANSACTIONS, b"1.2.0", b"Runs the commands queued since MULTI atomically.")
+declare_session(
+    b"hello", SESSION_HELLO, -1, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_CONNECTION, b"6.0.0",
+    b"Chooses the protocol version, and authenticates.")
+declare_session(b"info", SESSION_INFO, -1, FLAG_DANGEROUS, GROUP_SERVER, b"1.0.0",
+                b"Shows the state and the statistics of this member.")
+declare_session(
+    b"multi", SESSION_MULTI, 1, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_TRANSACTIONS, b"1.2.0",
+    b"Begins a transaction: later commands wait for EXEC.")
+declare_session(b"ping", SESSION_PING, -1, FLAG_FAST, GROUP_CONNECTION, b"1.0.0", b"Tests the connection.")
+declare_session(
+    b"psubscribe", SESSION_PSUBSCRIBE, -2, FLAG_PUBSUB | FLAG_NO_SCRIPT, GROUP_PUBSUB, b"2.0.0",
+    b"Listens to all channels that match a pattern.")
+declare_session(
+    b"punsubscribe", SESSION_PUNSUBSCRIBE, -1, FLAG_PUBSUB | FLAG_NO_SCRIPT, GROUP_PUBSUB, b"2.0.0",
+    b"Stops listening to patterns.")
+declare_session(b"quit", SESSION_QUIT, -1, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_CONNECTION, b"1.0.0", b"Closes the connection.")
+declare_session(
+    b"role", SESSION_ROLE, 1, FLAG_FAST | FLAG_NO_SCRIPT | FLAG_ADMIN, GROUP_SERVER, b"2.8.12",
+    b"Tells whether this member leads, and where the others are.")
+declare_session(b"select", SESSION_SELECT, 2, FLAG_FAST, GROUP_CONNECTION, b"1.0.0",
+                b"Changes the database of the connection.")
+declare_session(
+    b"sentinel", SESSION_SENTINEL, -2, FLAG_ADMIN, GROUP_SERVER, b"2.8.4",
+    b"Returns the leader's address, as Redis Sentinel does.")
+declare_session(
+    b"pubsub", SESSION_PUBSUB, -2, 0, GROUP_PUBSUB, b"2.8.0", b"Lists channels and counts their subscribers.")
+declare_session(
+    b"reset", SESSION_RESET, 1, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_CONNECTION, b"6.2.0",
+    b"Resets the connection to its initial state.")
+declare_session(
+    b"ssubscribe", SESSION_SSUBSCRIBE, -2, FLAG_PUBSUB | FLAG_NO_SCRIPT, GROUP_PUBSUB, b"7.0.0",
+    b"Listens to a shard's channels.")
+declare_session(
+    b"sunsubscribe", SESSION_SUNSUBSCRIBE, -1, FLAG_PUBSUB | FLAG_NO_SCRIPT, GROUP_PUBSUB, b"7.0.0",
+    b"Stops listening to a shard's channels.")
+declare_session(
+    b"subscribe", SESSION_SUBSCRIBE, -2, FLAG_PUBSUB | FLAG_NO_SCRIPT, GROUP_PUBSUB, b"2.0.0", b"Listens to channels.")
+declare_session(
+    b"unsubscribe", SESSION_UNSUBSCRIBE, -1, FLAG_PUBSUB | FLAG_NO_SCRIPT, GROUP_PUBSUB, b"2.0.0",
+    b"Stops listening to channels.")
+declare_session(
+    b"unwatch", SESSION_UNWATCH, 1, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_TRANSACTIONS, b"2.2.0", b"Forgets all watched keys.")
+declare_session(
+    b"watch", SESSION_WATCH, -2, FLAG_FAST | FLAG_NO_SCRIPT, GROUP_TRANSACTIONS, b"2.2.0",
+    b"Cancels the next EXEC if a key changes before it.")

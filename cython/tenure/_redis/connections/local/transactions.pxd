@@ -1,0 +1,25 @@
+"""MULTI, EXEC, DISCARD, WATCH and UNWATCH: queues a client's commands and sends them to the leader as one request.
+
+Runs on the thread that serves the client.
+"""
+
+from libc.stdint cimport uint32_t
+
+from tenure._redis.call cimport Command
+from tenure._redis.connections.state.types cimport Client, ClientSide
+from tenure._store.tree.node cimport Key
+
+# Whether a request is kept until EXEC instead of being executed.
+cdef bint is_collecting(const Client* c, const Command* command) noexcept nogil
+# Queues a request until EXEC. False without memory.
+cdef bint collect(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil
+# A command was refused, so EXEC will fail.
+cdef void break_transaction(Client* c) noexcept nogil
+# As DISCARD, without a reply. The client has no command under way.
+cdef void discard_transaction(Client* c) noexcept nogil
+# Runs MULTI, EXEC, DISCARD, WATCH or UNWATCH. False without memory. Sets `waits` if the command has to wait for earlier
+# commands.
+cdef bint transact(
+    ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count, bint* waits) noexcept nogil
+# Sends a single write of a NOLOOP client as a transaction between author marks (tracking.pxd). False without memory.
+cdef bint write_marked(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil

@@ -1,0 +1,473 @@
+"""Remembers which keys tracking clients have read, and sends them invalidation messages.
+
+An invalidation is passed around as its `keys`: a RESP array, or no bytes for all keys.
+"""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdio cimport snprintf
+from libc.stdlib cimport free, malloc
+from libc.string cimport memcmp, memcpy, memset
+from libcpp.atomic cimport memory_order_relaxed, memory_order_seq_cst
+
+from tenure._core.vec cimport Vec
+from tenure._core.wakeup cimport loop_wakeup_notify
+from tenure._net.resp cimport (
+    emit_array, emit_bulk, emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple, resp_integer,
+)
+from tenure._redis.commands.pubsub cimport TO_KEY
+from tenure._redis.connections.pushes.subscribers cimport (
+    listeners_add, listeners_clear, listeners_each, listeners_forget, listeners_has, listeners_leave,
+    subscribers_trackers,
+)
+from tenure._redis.connections.state.client_directory cimport (
+    directory_find, directory_has_mail, directory_post, directory_take_mail,
+)
+from tenure._redis.connections.state.types cimport (
+    MAX_UNREAD_BYTES, TRACKING_BCAST, TRACKING_BROKEN, TRACKING_NOLOOP, TRACKING_ON, TRACKING_OPTOUT, Tracking,
+    remove_client,
+)
+from tenure._redis.connections.state.wording cimport bulk_text, error, is_word, keeps_up, pushed, put_text, text_key
+from tenure._redis.key_arguments cimport KeyPositions, keys_of
+from tenure._redis.request cimport put_command_part, transaction_new
+from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, put_bytes, reader_of, take_bytes
+from tenure._store.tree.tree cimport key_compare, keys_equal
+
+cdef enum:
+    MAX_KEYS = 1000000         # registered for the clients of one thread; above it, all their caches are invalidated
+    MAX_PREFIXES = 1000        # of one client
+    FLAGS = 7
+
+cdef Key ALL_KEYS = text_key(b"")
+cdef Key MARK_CHANNEL = text_key(b"__tenure__:author")
+cdef const char* flag_names[FLAGS]
+flag_names[:] = [b"on", b"bcast", b"optin", b"optout", b"caching-yes", b"noloop", b"broken_redirect"]
+
+
+cdef inline bint starts_with(Key key, Key prefix) noexcept nogil:
+    return key.size >= prefix.size and memcmp(key.bytes, prefix.bytes, prefix.size) == 0
+
+
+cdef size_t prefixes_up_to(const Tracking* t, Key key) noexcept nogil:
+    """How many prefixes do not sort after `key`. Prefixes never overlap, so only the last of these can match it."""
+    cdef size_t low = 0, high = t.prefixes.size, middle
+    while low < high:
+        middle = (low + high) // 2
+        if key_compare(t.prefixes.data[middle], key) <= 0:
+            low = middle + 1
+        else:
+            high = middle
+    return low
+
+
+# ---------------------------------------------------------------------------------------------------------- delivering
+
+cdef void push_invalidation(ClientSide* s, Client* c, const char* keys, size_t size) noexcept nogil:
+    cdef const char* head = b">2\r\n$10\r\ninvalidate\r\n" if c.protocol == 3 else (
+        b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n")
+    if not c.closing:
+        pushed(s, c, keeps_up(c) and put_text(&c.output, head) and (
+            emit_raw(&c.output, keys, size) if size else emit_nil(&c.output, c.protocol)))
+
+
+cdef void receive_redirected(void* context, uint64_t id, const char* keys, size_t size) noexcept nogil:
+    cdef ClientSide* s = <ClientSide*>context
+    cdef uint32_t side = 0, slot = 0
+    cdef Client* c
+    if directory_find(s.front.directory, id, &side, &slot):
+        c = s.clients.data[slot]
+        if c.protocol == 3 or c.subscriptions.size:     # in RESP2, only a subscriber expects messages
+            push_invalidation(s, c, keys, size)
+
+
+cdef void deliver(ClientSide* s, Client* c, Key keys) noexcept nogil:
+    cdef uint64_t target = c.tracking.redirect
+    cdef uint32_t side = 0, slot = 0
+    if target == 0:
+        if c.protocol == 3:
+            push_invalidation(s, c, keys.bytes, keys.size)
+    elif not directory_find(s.front.directory, target, &side, &slot):
+        c.tracking.flags |= TRACKING_BROKEN
+        if c.protocol == 3 and not c.closing:
+            pushed(s, c, keeps_up(c) and put_text(&c.output, b">2\r\n$21\r\ntracking-redir-broken\r\n") and (
+                emit_integer(&c.output, <int64_t>target)))
+    elif side == s.number:
+        receive_redirected(s, target, keys.bytes, keys.size)
+    elif directory_post(s.front.directory, side, target, keys.bytes, keys.size):
+        loop_wakeup_notify(&s.front.sides[side].thread.wakeup)      # with threads, the loop's side has no clients
+    else:
+        pushed(s, c, False)
+
+
+cdef void invalidate(ClientSide* s, Client* c, Key keys, Op* behind) noexcept nogil:
+    """Send an invalidation. If `behind` is not null, hold the invalidation back until that op's reply is sent."""
+    if behind == NULL:
+        deliver(s, c, keys)
+    elif behind.invalidations.size < MAX_UNREAD_BYTES and behind.invalidations.reserve(
+            behind.invalidations.size + keys.size + NUMBER_BYTES):
+        put_bytes(&behind.invalidations, keys)
+        if behind.invalidations.failed:
+            behind.invalidations.clear()
+            pushed(s, c, False)
+    else:
+        pushed(s, c, False)
+
+
+cdef void release_invalidations(ClientSide* s, Client* c, Op* op) noexcept nogil:
+    cdef Reader r = reader_of(op.invalidations.data, op.invalidations.size)
+    if c.tracking.last_read == op:
+        c.tracking.last_read = NULL
+    while r.at < r.end and c.tracking.flags:
+        deliver(s, c, take_bytes(&r))
+
+
+cdef void add_to_batch(ClientSide* s, Client* c, Key key) noexcept nogil:
+    c.tracking.batch_count += 1
+    if c.tracking.batch.size > MAX_UNREAD_BYTES or not emit_bulk(&c.tracking.batch, key.bytes, key.size):
+        pushed(s, c, False)
+
+
+cdef void send_batch(ClientSide* s, Client* c, Op* behind) noexcept nogil:
+    cdef Tracking* t = &c.tracking
+    cdef Vec[char] array
+    cdef Key keys
+    memset(&array, 0, sizeof(array))
+    if t.batch_count and not c.closing:
+        keys = ALL_KEYS         # the fallback if memory runs out
+        if emit_array(&array, <int64_t>t.batch_count) and emit_raw(&array, t.batch.data, t.batch.size):
+            keys.bytes, keys.size = array.data, <uint32_t>array.size
+        invalidate(s, c, keys, behind)
+    array.release()
+    t.batch.release()
+    t.batch_count = 0
+
+
+# --------------------------------------------------------------------------------------------------------------- reads
+
+cdef void register_key(ClientSide* s, Client* c, Key key) noexcept nogil:
+    if listeners_has(s.listeners, TO_KEY, key.bytes, key.size, c):
+        return
+    if listeners_add(s.listeners, TO_KEY, key.bytes, key.size, c):
+        s.tracked += 1
+    else:
+        pushed(s, c, False)
+
+
+cdef void for_each_key(
+        ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count,
+        void (*call)(ClientSide* s, Client* c, Key key) noexcept nogil) noexcept nogil:
+    cdef KeyPositions addresses = keys_of(command, arguments, count)
+    while addresses.first < addresses.end and not c.tracking.flags & TRACKING_BCAST:
+        call(s, c, arguments[addresses.first])
+        addresses.first += addresses.step
+
+
+cdef void track_read(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    for_each_key(s, c, command, arguments, count, register_key)
+
+
+cdef void track_leader_read(Op* op, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef Client* c = op.client
+    op.tracked = True
+    if op.blocks:
+        # other invalidations cannot wait for a blocked read, so its own keys are invalidated right after its reply
+        for_each_key(op.side, c, command, arguments, count, add_to_batch)
+        send_batch(op.side, c, op)
+        return
+    track_read(op.side, c, command, arguments, count)
+    if c.tracking.last_read == NULL or op == c.last:
+        c.tracking.last_read = op
+
+
+# ------------------------------------------------------------------------------------------------------------- changes
+
+cdef struct KeyChange:
+    ClientSide* side
+    Key key
+    uint64_t author
+    Client* spared              # the author, if it has read the key
+
+
+cdef void invalidate_readers(void* context, const char* name, size_t size, void* const* clients, size_t count) noexcept nogil:
+    cdef KeyChange* change = <KeyChange*>context
+    cdef Client* c
+    cdef size_t i
+    for i in range(count):
+        c = <Client*>clients[i]
+        if c.id == change.author:
+            change.spared = c
+        else:
+            add_to_batch(change.side, c, change.key)
+            send_batch(change.side, c, c.tracking.last_read)
+
+
+cdef void invalidate_key(ClientSide* s, Key key, uint64_t author) noexcept nogil:
+    cdef KeyChange change
+    cdef Client* c
+    cdef size_t i, at
+    change.side, change.key, change.author = s, key, author
+    change.spared = NULL
+    listeners_each(s.listeners, TO_KEY, key.bytes, key.size, invalidate_readers, &change)
+    s.tracked -= listeners_forget(s.listeners, TO_KEY, key.bytes, key.size)
+    if change.spared != NULL:
+        register_key(s, change.spared, key)     # the author got no invalidation, so it may still cache the key
+    for i in range(s.broadcasts.size):
+        c = s.broadcasts.data[i]
+        at = prefixes_up_to(&c.tracking, key)
+        if c.id != author and at and starts_with(key, c.tracking.prefixes.data[at - 1]):
+            add_to_batch(s, c, key)
+
+
+cdef void send_broadcasts(ClientSide* s) noexcept nogil:
+    cdef size_t i
+    for i in range(s.broadcasts.size):
+        send_batch(s, s.broadcasts.data[i], s.broadcasts.data[i].tracking.last_read)
+
+
+cdef void invalidate_cache(ClientSide* s, Client* c) noexcept nogil:
+    if c.tracking.flags:
+        invalidate(s, c, ALL_KEYS, c.tracking.last_read)
+
+
+cdef void invalidate_all_caches(ClientSide* s) noexcept nogil:
+    cdef size_t i
+    send_broadcasts(s)
+    listeners_clear(s.listeners, TO_KEY)
+    s.tracked = 0
+    for i in range(s.clients.size):
+        if s.clients.data[i] != NULL:
+            invalidate_cache(s, s.clients.data[i])
+
+
+cdef void tracking_flush(ClientSide* s) noexcept nogil:
+    if s.tracked > MAX_KEYS:
+        invalidate_all_caches(s)
+    if directory_has_mail(s.front.directory, s.number):
+        directory_take_mail(s.front.directory, s.number, receive_redirected, s)
+
+
+# -------------------------------------------------------------------------------------------------------- author marks
+
+cdef struct AuthorMark:
+    uint64_t secret
+    uint64_t client             # 0 in the mark that ends the client's changes
+
+
+cdef bint put_mark(Vec[char]* parts, const Front* f, uint64_t client) noexcept nogil:
+    cdef AuthorMark mark
+    cdef Key words[3]
+    mark.secret, mark.client = f.mark_secret, client
+    words[0], words[1] = text_key(b"spublish"), MARK_CHANNEL
+    words[2].bytes, words[2].size = <const char*>&mark, sizeof(mark)
+    return put_command_part(parts, 0, words, 3)
+
+
+cdef Blob* marked_request(const ClientSide* s, const Client* c, const Transaction* t) noexcept nogil:
+    cdef Blob* request = NULL
+    cdef Vec[char] parts
+    memset(&parts, 0, sizeof(parts))
+    if put_mark(&parts, s.front, c.id) and emit_raw(&parts, t.parts.data, t.parts.size) and put_mark(&parts, s.front, 0):
+        request = transaction_new(c.protocol, &t.watched, t.watched_count, &parts, t.parts_count + 2)
+    parts.release()
+    return request
+
+
+cdef bint take_author_mark(Front* f, Key channel, Key text) noexcept nogil:
+    cdef AuthorMark mark
+    if text.size != sizeof(mark) or not keys_equal(channel, MARK_CHANNEL):
+        return False
+    memcpy(&mark, text.bytes, sizeof(mark))
+    f.author = mark.client if mark.secret == f.mark_secret else 0
+    return True
+
+
+# ------------------------------------------------------------------------------------------------------------ commands
+
+cdef void forget_prefixes(Tracking* t) noexcept nogil:
+    cdef size_t i
+    for i in range(t.prefixes.size):
+        free(<void*>t.prefixes.data[i].bytes)
+    t.prefixes.release()
+
+
+cdef void stop_tracking(ClientSide* s, Client* c) noexcept nogil:
+    cdef Tracking* t = &c.tracking
+    if t.flags == 0:
+        return
+    if t.flags & TRACKING_BCAST:
+        remove_client(&s.broadcasts, c)
+    else:
+        s.tracked -= listeners_leave(s.listeners, TO_KEY, c)
+    forget_prefixes(t)
+    memset(t, 0, sizeof(Tracking))
+    subscribers_trackers(s.front.subscribers).fetch_sub(1, memory_order_relaxed)    # relaxed: a delay only costs work
+
+
+cdef const char* take_redirect(ClientSide* s, Key argument, Tracking* wanted) noexcept nogil:
+    cdef uint32_t side, slot
+    cdef int64_t id
+    if wanted.redirect:
+        return b"ERR A client can only redirect to a single other client"
+    if not resp_integer(argument.bytes, argument.size, &id):
+        return b"ERR value is not an integer or out of range"
+    if not directory_find(s.front.directory, <uint64_t>id, &side, &slot):
+        return b"ERR The client ID you want redirect to does not exist"
+    wanted.redirect = <uint64_t>id
+    return NULL
+
+
+cdef const char* take_options(ClientSide* s, const Key* arguments, uint32_t count, Tracking* wanted) noexcept nogil:
+    """Returns an error, or null. `wanted.prefixes` has room for all arguments, and only borrows their bytes."""
+    cdef const char* refusal = NULL
+    cdef uint32_t i = 3
+    while i < count and refusal == NULL:
+        if is_word(&arguments[i], b"redirect") and i + 1 < count:
+            i += 1
+            refusal = take_redirect(s, arguments[i], wanted)
+        elif is_word(&arguments[i], b"prefix") and i + 1 < count:
+            i += 1
+            wanted.prefixes.push(arguments[i])
+        elif is_word(&arguments[i], b"bcast"):
+            wanted.flags |= TRACKING_BCAST
+        elif is_word(&arguments[i], b"optin"):
+            wanted.flags |= TRACKING_OPTIN
+        elif is_word(&arguments[i], b"optout"):
+            wanted.flags |= TRACKING_OPTOUT
+        elif is_word(&arguments[i], b"noloop"):
+            wanted.flags |= TRACKING_NOLOOP
+        else:
+            refusal = b"ERR syntax error"
+        i += 1
+    return refusal
+
+
+cdef const char* check_modes(const Tracking* present, const Tracking* wanted) noexcept nogil:
+    cdef uint32_t both = TRACKING_OPTIN | TRACKING_OPTOUT
+    if wanted.prefixes.size and not wanted.flags & TRACKING_BCAST:
+        return b"ERR PREFIX option requires BCAST mode to be enabled"
+    if present.flags and (present.flags ^ wanted.flags) & TRACKING_BCAST:
+        return (b"ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it "
+                b"with a different mode.")
+    if wanted.flags & TRACKING_BCAST and wanted.flags & both:
+        return b"ERR OPTIN and OPTOUT are not compatible with BCAST"
+    if wanted.flags & both == both:
+        return b"ERR You can't specify both OPTIN mode and OPTOUT mode"
+    if (wanted.flags | present.flags) & both == both:
+        return (b"ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it "
+                b"with a different mode.")
+    if present.prefixes.size + wanted.prefixes.size > MAX_PREFIXES:
+        return b"ERR a client tracks at most 1000 prefixes: use fewer and shorter ones"
+    return NULL
+
+
+cdef const char* check_prefixes(const Tracking* present, const Tracking* wanted, char* text, size_t capacity) noexcept nogil:
+    """Returns an error, written into `text`, or null."""
+    cdef size_t i, k, old = present.prefixes.size
+    cdef const char* which
+    cdef Key one, other
+    for i in range(wanted.prefixes.size):
+        one = wanted.prefixes.data[i]
+        for k in range(old + wanted.prefixes.size):
+            other = present.prefixes.data[k] if k < old else wanted.prefixes.data[k - old]
+            if k != old + i and (starts_with(one, other) or starts_with(other, one)):
+                which = b"an existing" if k < old else b"another provided"
+                snprintf(
+                    text, capacity, b"ERR Prefix '%.*s' overlaps with %s prefix '%.*s'. Prefixes for a single client must not "
+                    b"overlap.", <int>min(one.size, <uint32_t>128), one.bytes, which, <int>min(other.size, <uint32_t>128),
+                    other.bytes)
+                return text
+    return NULL
+
+
+cdef bint add_prefix(Tracking* t, Key prefix) noexcept nogil:
+    cdef char* copy = <char*>malloc(prefix.size + 1)
+    if copy == NULL:
+        return False
+    prefix.bytes = <const char*>memcpy(copy, prefix.bytes, prefix.size)
+    if t.prefixes.insert(prefixes_up_to(t, prefix), prefix):
+        return True
+    free(copy)
+    return False
+
+
+cdef bint start_tracking(ClientSide* s, Client* c, Tracking* wanted) noexcept nogil:
+    cdef size_t i
+    if wanted.flags & TRACKING_BCAST and wanted.prefixes.size == 0:
+        forget_prefixes(&c.tracking)            # the empty prefix covers all earlier prefixes
+        wanted.prefixes.push(ALL_KEYS)
+    if c.tracking.flags == 0:
+        if wanted.flags & TRACKING_BCAST and not s.broadcasts.push(c):
+            return False
+        # seq_cst: if this client's reads miss a commit, the committing thread sees this increment (`has_trackers`)
+        subscribers_trackers(s.front.subscribers).fetch_add(1, memory_order_seq_cst)
+    c.tracking.flags = wanted.flags | TRACKING_ON
+    c.tracking.redirect = wanted.redirect
+    for i in range(wanted.prefixes.size):
+        if not add_prefix(&c.tracking, wanted.prefixes.data[i]):
+            return False
+    return True
+
+
+cdef bint track(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef char text[512]
+    cdef const char* refusal
+    cdef bint enough = True
+    cdef Tracking wanted
+    memset(&wanted, 0, sizeof(wanted))
+    if not wanted.prefixes.reserve(count):
+        return False
+    refusal = take_options(s, arguments, count, &wanted)
+    if refusal == NULL and is_word(&arguments[2], b"on"):
+        refusal = check_modes(&c.tracking, &wanted)
+        if refusal == NULL:
+            refusal = check_prefixes(&c.tracking, &wanted, text, sizeof(text))
+        if refusal == NULL:
+            enough = start_tracking(s, c, &wanted)
+    elif refusal == NULL and is_word(&arguments[2], b"off"):
+        stop_tracking(s, c)
+    elif refusal == NULL:
+        refusal = b"ERR syntax error"
+    wanted.prefixes.release()
+    return enough and (emit_simple(&c.output, b"OK") if refusal == NULL else error(&c.output, refusal))
+
+
+cdef const char* choose_caching(Client* c, const Key* choice) noexcept nogil:
+    if c.tracking.flags == 0:
+        return (b"-ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode "
+                b"enabled\r\n")
+    if is_word(choice, b"yes"):
+        if not c.tracking.flags & TRACKING_OPTIN:
+            return b"-ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.\r\n"
+    elif not is_word(choice, b"no"):
+        return b"-ERR syntax error\r\n"
+    elif not c.tracking.flags & TRACKING_OPTOUT:
+        return b"-ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.\r\n"
+    c.tracking.flags |= TRACKING_CACHING
+    return b"+OK\r\n"
+
+
+cdef bint put_flags(Client* c) noexcept nogil:
+    cdef uint32_t flags = c.tracking.flags, count = 0, i
+    cdef bint enough
+    if flags == 0:
+        return emit_set(&c.output, 1, c.protocol) and bulk_text(&c.output, b"off")
+    for i in range(<uint32_t>FLAGS):
+        count += flags >> i & 1
+    enough = emit_set(&c.output, count, c.protocol)
+    for i in range(<uint32_t>FLAGS):
+        if flags & 1 << i & TRACKING_CACHING and flags & TRACKING_OPTOUT:
+            enough = enough and bulk_text(&c.output, b"caching-no")
+        elif flags & 1 << i:
+            enough = enough and bulk_text(&c.output, flag_names[i])
+    return enough
+
+
+cdef bint tracking_info(Client* c) noexcept nogil:
+    cdef const Tracking* t = &c.tracking
+    cdef size_t i
+    cdef bint enough = (
+        emit_map(&c.output, 3, c.protocol) and bulk_text(&c.output, b"flags") and put_flags(c)
+        and bulk_text(&c.output, b"redirect") and emit_integer(&c.output, <int64_t>t.redirect if t.flags else -1)
+        and bulk_text(&c.output, b"prefixes") and emit_array(&c.output, <int64_t>t.prefixes.size))
+    for i in range(t.prefixes.size):
+        enough = enough and emit_bulk(&c.output, t.prefixes.data[i].bytes, t.prefixes.data[i].size)
+    return enough

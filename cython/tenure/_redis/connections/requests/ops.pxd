@@ -1,0 +1,33 @@
+"""The op side of the Redis front end: tracks commands that wait for the log or a quorum. Loop thread, unless noted."""
+
+from libc.stdint cimport int64_t, uint32_t
+
+from tenure._redis.connections.state.types cimport Front, Op
+
+# Takes over an op from its client side. The op is handed back exactly once, with its outcome, either at once or later.
+cdef void op_begin(Front* f, Op* op) noexcept nogil
+# Sends the op back to its thread, at the end of the pass.
+cdef void to_thread(Front* f, uint32_t number, Op* op) noexcept nogil
+
+# Call this on the op's own thread when the op is back. Marks its client as having output, or frees the op if the client is
+# gone.
+cdef void op_answered(Op* op) noexcept nogil
+# Releases one reference. `at_home`: called on the op's own thread.
+cdef void op_release(Op* op, bint at_home) noexcept nogil
+
+# Call this after a pass has served the clients. Cancels abandoned ops, and requests a ReadIndex for the pass's reads.
+cdef void ops_submit(Front* f) noexcept nogil
+
+# After apply: ends the polls that have waited long enough.
+cdef void ops_wake_polls(Front* f) noexcept nogil
+
+# Whether reads are waiting for the next pass to submit them.
+cdef inline bint ops_waiting(const Front* f) noexcept nogil:
+    return f.reads != NULL
+
+# Settles the ops that have not left this member with OP_SENT_ON.
+cdef void ops_turn_away(Front* f) noexcept nogil
+cdef void ops_tick(Front* f, int64_t monotonic_ns) noexcept nogil
+# Call this once the member has stopped and answered its callers. Settles all ops. Ops that arrive later are settled at once.
+cdef void ops_end(Front* f) noexcept nogil
+cdef void ops_release(Front* f) noexcept nogil

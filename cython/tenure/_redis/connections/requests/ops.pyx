@@ -1,0 +1,409 @@
+"""The op side: tracks the commands that cannot be answered at once. Only the loop thread.
+
+Writes go to the host's forwarder, which takes them to the leader, here or elsewhere, and reports their outcome. If a write
+times out before it was handed on, its reply says that it was not executed. If it times out later, its outcome is unknown.
+
+All reads of a pass that found no lease share one ReadIndex, which is requested after the last of them was parsed. While there
+is no leader, the request is repeated under a new id.
+
+A confirmed read goes back to its client side, which runs the read when its turn to be answered comes. A read that meets an
+expired key runs again as a write, so that the leader removes the key first (`replies.pyx`).
+
+Ops come from the loop's own client side by a direct call, and from I/O threads through the inbox. Each op goes back the way
+it came, exactly once. Callbacks only record outcomes; they never call the member.
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+from libc.stdlib cimport calloc, free
+from libcpp.atomic cimport memory_order_relaxed
+
+from tenure._core.blob cimport Blob, blob_release
+from tenure._core.clock cimport clock_now_ns
+from tenure._core.fence cimport fence
+from tenure._host.group.member cimport (
+    OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, member_read_batch,
+)
+from tenure._host.group.shared_reads cimport share_reads
+from tenure._host.requests.forwarder cimport forwarder_submit_in_lane, forwarder_tick
+from tenure._host.requests.repetition cimport AWAIT_APPLY
+from tenure._host.state.waiter cimport PHASE_GIVEN_UP, PHASE_OPEN, Caller, Completion
+from tenure._raft.types cimport (
+    ERR_MEMORY, ERR_NO_LEADER, ERR_NOT_LEADER, ERR_STEPPED_DOWN, ERR_TRANSFER, LEADER, NO_MEMBER, OK,
+)
+from tenure._redis.call cimport FLAG_ADMIN, FLAG_SHOWS_USE
+from tenure._redis.commands.own_clients cimport withdraw
+from tenure._redis.connections.requests.polls cimport poll_finish, poll_park, polls_release, polls_step
+from tenure._redis.connections.state.types cimport (
+    OP_IS_FANOUT, OP_IS_POLL, OP_IS_WRITE, OP_LISTED, OP_SENT_ON, Client, OpChain, OpList, ReadBatch, chain_add,
+    count_abandoned, op_last_reference,
+)
+from tenure._redis.repetition cimport repetition_envelope, repetition_flags
+
+
+# --------------------------------------------------------------------------------------------------------------- ops
+
+cdef void op_release(Op* op, bint at_home) noexcept nogil:
+    if op.shared and not op_last_reference(&op.references):
+        return
+    blob_release(op.payload)
+    blob_release(op.value)
+    blob_release(op.withdrawal)
+    op.reply.release()
+    op.invalidations.release()
+    op.queued.release()
+    free(op.request)
+    if at_home:
+        op.next = op.side.free_ops
+        op.side.free_ops = op
+    else:
+        free(op)
+
+
+cdef void op_answered(Op* op) noexcept nogil:
+    cdef Client* client = op.client
+    op.answered = True
+    if client == NULL:
+        op_release(op, True)
+        return
+    if op.kind == OP_IS_WRITE:
+        client.held_bytes -= op.held_bytes
+        op.held_bytes = op.value.size if op.value != NULL else 0
+        client.held_bytes += op.held_bytes
+    if op.tag:
+        client.has_tagged_answers = True
+    if not client.dirty:
+        # cannot fail: capacity is reserved for every client
+        client.dirty = op.side.dirty.push(client)
+
+
+cdef void hand_back(Op* op) noexcept nogil:
+    cdef Front* f = op.side.front
+    if op.side.thread == NULL:
+        op_answered(op)
+    else:
+        to_thread(f, op.side.number, op)
+
+
+cdef void to_thread(Front* f, uint32_t number, Op* op) noexcept nogil:
+    f.answered_count += f.answered[number].first == NULL
+    chain_add(&f.answered[number], op)
+
+
+cdef inline OpList* list_of(const Op* op) noexcept nogil:
+    return &op.side.front.blocked if op.blocks else &op.side.front.timed
+
+
+cdef void op_link(Front* f, Op* op) noexcept nogil:
+    """Append the op to its list. The list stays sorted, because a new op has the latest deadline, or none."""
+    cdef OpList* ops = list_of(op)
+    f.gauges.blocked.fetch_add(op.blocks, memory_order_relaxed)     # relaxed: statistics
+    op.deadline_ns = f.pass_ns + f.config.time_limit_ns
+    op.newer = NULL
+    op.older = ops.newest
+    if ops.newest == NULL:
+        ops.oldest = op
+    else:
+        ops.newest.newer = op
+    ops.newest = op
+
+
+cdef void op_unlink(Op* op) noexcept nogil:
+    cdef OpList* ops = list_of(op)
+    op.side.front.gauges.blocked.fetch_sub(op.blocks, memory_order_relaxed)     # relaxed: as above
+    if op.older == NULL:
+        ops.oldest = op.newer
+    else:
+        op.older.newer = op.newer
+    if op.newer == NULL:
+        ops.newest = op.older
+    else:
+        op.newer.older = op.older
+    op.older = op.newer = NULL
+
+
+cdef void op_settle(Op* op, int32_t code) noexcept nogil:
+    """Give the op its final outcome, and hand it back. The op may be freed, unless a completion still refers to it."""
+    op.code = code
+    op.settled = True
+    op.completion.phase = PHASE_GIVEN_UP
+    op_unlink(op)
+    if op.outstanding:
+        op.shared = True
+        op.references = 2
+    hand_back(op)
+
+
+cdef bint op_returned(Op* op) noexcept nogil:
+    """Record that the op's completion was called. Returns False if the op was already settled; it may then be freed."""
+    op.outstanding = False
+    if not op.settled:
+        return True
+    op_release(op, op.side.thread == NULL)
+    return False
+
+
+cdef void op_begin(Front* f, Op* op) noexcept nogil:
+    if op.kind == OP_IS_FANOUT:
+        send_on(f, op)
+        return
+    op.settled = False
+    op.completion.phase = PHASE_OPEN
+    if op.kind == OP_IS_POLL:
+        if f.ending or not poll_park(f, op):
+            fence_poll(f, op)
+        return
+    op_link(f, op)
+    if op.kind == OP_IS_WRITE:
+        if op.command != NULL and op.command.flags & FLAG_SHOWS_USE:
+            share_reads(f.member)
+        op.completion.done = write_done
+        begin_write(f, op)
+    else:
+        begin_read(f, op)
+
+
+cdef void send_on(Front* f, Op* op) noexcept nogil:
+    """Send a fan-out to the next thread with clients, or back to its own. It needs no deadline: each step is short."""
+    if op.visited + 1 >= f.sides_count or f.ending:
+        op.code = <int32_t>OUTCOME_CLOSED if f.ending else <int32_t>OP_LISTED
+        op.settled = True
+        hand_back(op)
+        return
+    op.visited += 1
+    to_thread(f, op.visited, op)
+
+
+cdef void ops_release(Front* f) noexcept nogil:
+    """Release the reads and polls that were never submitted. Every completion has been called by now."""
+    ops_give_up(f)
+    polls_release(f)
+
+
+cdef void ops_end(Front* f) noexcept nogil:
+    f.ending = True
+    ops_wake_polls(f)
+    ops_submit(f)
+    ops_give_up(f)
+    settle_all(&f.timed)
+    settle_all(&f.blocked)
+
+
+cdef void settle_all(OpList* ops) noexcept nogil:
+    while ops.oldest != NULL:
+        op_settle(ops.oldest, <int32_t>OUTCOME_UNKNOWN if was_handed_on(ops.oldest) else <int32_t>OUTCOME_CLOSED)
+
+
+cdef void ops_turn_away(Front* f) noexcept nogil:
+    settle_unsent(&f.timed)
+    settle_unsent(&f.blocked)
+
+
+cdef void settle_unsent(OpList* ops) noexcept nogil:
+    cdef Op* op = ops.oldest
+    cdef Op* newer
+    while op != NULL:
+        newer = op.newer
+        if not was_handed_on(op):
+            op_settle(op, OP_SENT_ON)
+        op = newer
+
+
+cdef void ops_give_up(Front* f) noexcept nogil:
+    if f.reads != NULL:
+        batch_settle(f.reads, OUTCOME_CLOSED)
+        f.reads = NULL
+    if f.reads_again != NULL:
+        batch_settle(f.reads_again, OUTCOME_CLOSED)
+        f.reads_again = NULL
+
+
+cdef bint was_handed_on(const Op* op) noexcept nogil:
+    return op.kind == OP_IS_WRITE and op.completion.phase != PHASE_OPEN
+
+
+cdef int32_t code_when_late(const Front* f, const Op* op) noexcept nogil:
+    if was_handed_on(op):
+        return OUTCOME_UNKNOWN
+    return <int32_t>ERR_NO_LEADER if f.member.raft.lead == NO_MEMBER else <int32_t>OUTCOME_GIVEN_UP
+
+
+# ------------------------------------------------------------------------------------------------------------ writes
+
+cdef void write_done(
+        Completion* completion, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
+    cdef Op* op = <Op*>completion
+    if not op_returned(op):
+        blob_release(value)
+        return
+    if op.withdrawal != NULL and code == OUTCOME_OK and count_abandoned(&op.abandoned):
+        withdraw(op.side.front.forwarder, op.withdrawal)
+        op.withdrawal = NULL
+    op.value = value
+    op.leader = leader
+    op_settle(op, code)
+
+
+cdef void begin_write(Front* f, Op* op) noexcept nogil:
+    """Submit a write to the forwarder. If the leader dies before it answers, the write is resent and takes effect once."""
+    cdef Caller caller
+    cdef Blob* command = op.payload
+    cdef uint32_t flags = repetition_flags(op.command, op.blocks)
+    op.payload = NULL
+    if op.command.flags & FLAG_ADMIN or op.configures:
+        flags |= AWAIT_APPLY                              # AUTH, ACL and CONFIG GET read this member's state without a fence
+    if op.blocks and count_abandoned(&op.abandoned):
+        op.completion.phase = PHASE_GIVEN_UP
+    op.outstanding = True
+    caller.waiter = NULL
+    caller.completion = &op.completion
+    f.gauges.writes.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+    if f.member.raft.role != LEADER:
+        f.gauges.forwarded.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+    forwarder_submit_in_lane(
+        f.forwarder, command, &caller, flags, <uint64_t>op.seat * f.sides_count + op.side.number,
+        repetition_envelope(op.command, op.blocks))
+
+
+# ------------------------------------------------------------------------------------------------------------- reads
+
+cdef void batch_settle(ReadBatch* batch, int32_t code) noexcept nogil:
+    cdef Front* f = batch.front
+    cdef size_t i
+    for i in range(batch.ops.size):
+        if not op_returned(batch.ops.data[i]):
+            continue
+        if code == OUTCOME_OK:
+            f.gauges.read_index_reads.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+        if code == OUTCOME_OK and batch.ops.data[i].kind == OP_IS_POLL:
+            answer_poll(f, batch.ops.data[i])
+        else:
+            op_settle(batch.ops.data[i], code)
+    batch.ops.release()
+    free(batch)
+
+
+cdef void batch_done(
+        Completion* completion, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
+    cdef ReadBatch* batch = <ReadBatch*>completion
+    cdef Front* f = batch.front
+    cdef bint found_no_leader = (
+        code == ERR_NO_LEADER or code == ERR_NOT_LEADER or code == ERR_STEPPED_DOWN or code == ERR_TRANSFER)
+    if not found_no_leader or f.ending:
+        batch_settle(batch, code)
+    elif f.reads_again == NULL:
+        f.reads_again = batch
+    else:
+        batch_join(f.reads_again, batch)
+
+
+cdef void batch_join(ReadBatch* into, ReadBatch* batch) noexcept nogil:
+    """Move the ops of `batch` to `into`, and free `batch`. Ops that have timed out are dropped."""
+    cdef size_t i
+    cdef Op* op
+    for i in range(batch.ops.size):
+        op = batch.ops.data[i]
+        if not op_returned(op):
+            continue
+        if into.ops.push(op):
+            op.outstanding = True
+        else:
+            op_settle(op, ERR_MEMORY)
+    batch.ops.release()
+    free(batch)
+
+
+cdef ReadBatch* batch_of_pass(Front* f) noexcept nogil:
+    """Return this pass's batch of reads, creating it if needed; null without memory."""
+    if f.reads == NULL:
+        f.reads = <ReadBatch*>calloc(1, sizeof(ReadBatch))
+        if f.reads != NULL:
+            f.reads.completion.done = batch_done
+            f.reads.front = f
+    return f.reads
+
+
+cdef void begin_read(Front* f, Op* op) noexcept nogil:
+    cdef ReadBatch* batch = batch_of_pass(f)
+    if batch != NULL and batch.ops.push(op):
+        op.outstanding = True
+    else:
+        op_settle(op, ERR_MEMORY)
+
+
+cdef void ask_read_index(Front* f) noexcept nogil:
+    cdef Caller caller
+    cdef ReadBatch* batch = f.reads
+    if batch == NULL:
+        return
+    f.reads = NULL
+    if f.member.raft.failed != OK or f.member.stopped:
+        batch_settle(batch, OUTCOME_CLOSED if f.stopping else OUTCOME_FAILED)
+        return
+    caller.waiter = NULL
+    caller.completion = &batch.completion
+    member_read_batch(f.member, &caller, batch.ops.size, clock_now_ns())
+
+
+# ------------------------------------------------------------------------------------------------------------- polls
+
+cdef void answer_poll(Front* f, Op* op) noexcept nogil:
+    op_settle(op, <int32_t>OUTCOME_GIVEN_UP if count_abandoned(&op.abandoned) else poll_finish(f, op))
+
+
+cdef void fence_poll(Front* f, Op* op) noexcept nogil:
+    """Confirm a finished poll like a read, because its client takes the reply as proof that it has missed no change."""
+    op_link(f, op)
+    if f.ending:
+        op_settle(op, OUTCOME_CLOSED)
+    elif count_abandoned(&op.abandoned) or fence(f.member.lease, f.member.applied) >= 0:
+        answer_poll(f, op)
+    else:
+        begin_read(f, op)
+
+
+cdef void step_polls(Front* f, bint abandoned) noexcept nogil:
+    cdef OpChain ended = OpChain(NULL, NULL)
+    cdef Op* op
+    if f.polls != NULL:
+        polls_step(f, abandoned, &ended)
+    while ended.first != NULL:
+        op = ended.first
+        ended.first = op.newer
+        fence_poll(f, op)
+
+
+cdef void ops_wake_polls(Front* f) noexcept nogil:
+    step_polls(f, False)
+
+
+# ------------------------------------------------------------------------------------------------------------ passes
+
+cdef void note_abandoned_ops(Front* f) noexcept nogil:
+    """Cancel the blocked commands of clients that I/O threads have reported as gone."""
+    cdef uint32_t count = count_abandoned(&f.abandoned)
+    cdef Op* op = f.blocked.oldest
+    if count == f.abandoned_seen:
+        return
+    f.abandoned_seen = count
+    while op != NULL:
+        if count_abandoned(&op.abandoned):
+            op.completion.phase = PHASE_GIVEN_UP
+        op = op.newer
+    step_polls(f, True)
+    forwarder_tick(f.forwarder, f.pass_ns)      # tells a remote leader at once
+
+
+cdef void ops_submit(Front* f) noexcept nogil:
+    note_abandoned_ops(f)
+    ask_read_index(f)
+
+
+cdef void ops_tick(Front* f, int64_t monotonic_ns) noexcept nogil:
+    cdef Op* op
+    cdef ReadBatch* again = f.reads_again
+    while f.timed.oldest != NULL and f.timed.oldest.deadline_ns <= monotonic_ns:
+        op = f.timed.oldest
+        op_settle(op, code_when_late(f, op))
+    if again != NULL and batch_of_pass(f) != NULL:
+        f.reads_again = NULL
+        batch_join(f.reads, again)

@@ -1,0 +1,414 @@
+"""Keeps the table of polled prefixes, parks polls, and builds their replies."""
+
+from libc.stdint cimport INT64_MAX, UINT64_MAX, int32_t, int64_t, uint32_t, uint64_t
+from libc.stdlib cimport calloc, free, malloc
+from libc.string cimport memcmp, memcpy, memset
+from libcpp.atomic cimport memory_order_relaxed
+
+from tenure._core.vec cimport Vec
+from tenure._raft.types cimport ERR_MEMORY
+from tenure._redis.call cimport Call, reply_array_around, reply_error, reply_integer
+from tenure._redis.commands.own_clients cimport PAGE_BYTES, reply_change
+from tenure._redis.connections.state.types cimport OP_REFUSED, chain_add, count_abandoned
+from tenure._store.machine cimport journal_of
+from tenure._store.tree.node cimport Key
+from tenure._store.tree.tree cimport key_compare
+from tenure._store.views.journal cimport JOURNAL_END, JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JOURNAL_WORDS, JournalCode
+from tenure._store.views.watching cimport WHOLE, KeyChange, Watch, watch_next, watch_release
+
+cdef enum:
+    MAX_TABLE = 1 << 17         # prefixes of all clients
+    KEPT_NS = 15000000000       # how long a prefix stays after its last poll
+    SWEEP_EVERY_NS = 5000000000
+    # A poll ends once the journal has grown by this much. That gives its client a recent position, which is also valid for
+    # other prefixes and on other members.
+    REFRESH_WORDS = JOURNAL_WORDS // 4
+
+cdef struct Prefix:
+    Key key                     # its bytes follow the struct
+    uint64_t touched            # no key with this prefix has changed after this version
+    int64_t until_ns            # later than the end of every poll that points to it
+
+cdef struct Parked:
+    Op* op
+    Prefix** prefixes           # as many as the op has arguments
+    uint64_t refresh_at         # the poll ends when the journal reaches this position
+
+cdef struct Polls:
+    Vec[Prefix*] table          # sorted by key
+    Vec[Parked] parked
+    Watch watch                 # follows the changes of all keys
+    bint has_news               # a prefix was touched since the parked polls were checked
+    uint64_t quiet_until        # no prefix of a parked poll was touched up to this version
+    uint64_t refresh_at         # `refresh_at` of the oldest parked poll
+    uint64_t snapshots          # `snapshot_progress` at the last step
+    int64_t sweep_ns
+
+
+cdef inline uint64_t newest_version(const Front* f) noexcept nogil:
+    return journal_of(f.store).version.load(memory_order_relaxed)       # relaxed: this thread stores it
+
+
+cdef inline uint64_t journal_end(const Front* f) noexcept nogil:
+    return journal_of(f.store).newest.load(memory_order_relaxed)        # relaxed: as above
+
+
+cdef inline uint64_t snapshot_progress(const Front* f) noexcept nogil:
+    """A number that changes when the member begins a snapshot, and when it has a new one."""
+    return 2 * f.member.snapshots.latest.index + f.member.snapshots.running
+
+
+cdef inline bint begins_with(Key key, Key prefix) noexcept nogil:
+    return prefix.size <= key.size and (prefix.size == 0 or memcmp(key.bytes, prefix.bytes, prefix.size) == 0)
+
+
+# ---- the table
+
+cdef size_t count_up_to(const Polls* p, Key key) noexcept nogil:
+    """The number of prefixes that are not greater than `key`."""
+    cdef size_t low = 0, high = p.table.size, middle
+    while low < high:
+        middle = (low + high) // 2
+        if key_compare(p.table.data[middle].key, key) <= 0:
+            low = middle + 1
+        else:
+            high = middle
+    return low
+
+
+cdef Prefix* find_prefix(const Polls* p, Key key) noexcept nogil:
+    cdef size_t at = count_up_to(p, key)
+    return p.table.data[at - 1] if at and key_compare(p.table.data[at - 1].key, key) == 0 else NULL
+
+
+cdef Prefix* keep_prefix(Polls* p, Key key, int64_t until_ns) noexcept nogil:
+    """Find or add a prefix, and keep it at least until `until_ns`. Returns null if the table is full or memory runs out."""
+    cdef Prefix* prefix = find_prefix(p, key)
+    if prefix == NULL:
+        prefix = <Prefix*>calloc(1, sizeof(Prefix) + key.size) if p.table.size < MAX_TABLE else NULL
+        if prefix == NULL:
+            return NULL
+        memcpy(prefix + 1, key.bytes, key.size)
+        prefix.key.bytes = <const char*>(prefix + 1)
+        prefix.key.size = key.size
+        prefix.touched = p.watch.version
+        if not p.table.insert(count_up_to(p, key), prefix):
+            free(prefix)
+            return NULL
+    prefix.until_ns = max(prefix.until_ns, until_ns)
+    return prefix
+
+
+cdef void sweep(Polls* p, int64_t now_ns) noexcept nogil:
+    cdef size_t i, kept = 0
+    for i in range(p.table.size):
+        if p.table.data[i].until_ns <= now_ns:
+            free(p.table.data[i])
+        else:
+            p.table.data[kept] = p.table.data[i]
+            kept += 1
+    p.table.size = kept
+
+
+cdef void touch_key(Polls* p, Key key, uint64_t version) noexcept nogil:
+    """Mark every prefix of `key` in the table as touched.
+
+    Each step finds one prefix of the key, or shortens the key to what it shares with its predecessor in the table.
+    """
+    cdef size_t at = count_up_to(p, key)
+    cdef Prefix* prefix
+    cdef uint32_t shared
+    while at:
+        prefix = p.table.data[at - 1]
+        shared = 0
+        while shared < min(prefix.key.size, key.size) and prefix.key.bytes[shared] == key.bytes[shared]:
+            shared += 1
+        if shared == prefix.key.size:
+            prefix.touched = version
+            p.has_news = True
+            if shared == 0:
+                return
+            shared -= 1
+        key.size = shared
+        at = count_up_to(p, key)
+
+
+# ---- records that do not name their keys: summaries of large writes, flushes, and those that were overwritten
+
+cdef bint pass_over(Watch* w, Watch* before) noexcept nogil:
+    """Skip a record for which the watch returned JOURNAL_GONE, and save the earlier position in `before`.
+
+    Returns False if the record may concern every key. The caller releases `before`.
+    """
+    cdef JournalCode code
+    before[0] = w[0]
+    memset(&before.record, 0, sizeof(before.record))
+    memset(&before.found, 0, sizeof(before.found))
+    w.end.bytes = b""                   # an empty range
+    code = watch_next(w)
+    w.end.bytes = NULL
+    return code == JOURNAL_READ
+
+
+cdef bint may_concern(Watch* before, Key prefix) noexcept nogil:
+    """Whether the record that follows `before` may have changed a key with this prefix."""
+    cdef char end[MAX_PREFIX_BYTES]
+    cdef Watch w = before[0]
+    cdef JournalCode code
+    w.first = w.end = prefix
+    while w.end.size and <unsigned char>prefix.bytes[w.end.size - 1] == 0xFF:
+        w.end.size -= 1
+    w.end.bytes = NULL
+    if w.end.size:
+        memcpy(end, prefix.bytes, w.end.size)
+        end[w.end.size - 1] = <char>(<unsigned char>end[w.end.size - 1] + 1)
+        w.end.bytes = end
+    code = watch_next(&w)
+    before.record = w.record            # reuse these buffers for the next prefix
+    before.found = w.found
+    return code != JOURNAL_READ or w.found.size != 0
+
+
+# ---- following the journal
+
+cdef void watch_from(Watch* w, const Front* f, uint64_t version, uint64_t number) noexcept nogil:
+    w.journal = journal_of(f.store)
+    w.first.bytes = b""
+    w.version = version
+    w.number = number
+    w.placed = False
+
+
+cdef void touch_unnamed(Front* f, Polls* p) noexcept nogil:
+    cdef Watch before
+    cdef bint is_summary = pass_over(&p.watch, &before)
+    cdef size_t i
+    if not is_summary:
+        watch_from(&p.watch, f, newest_version(f), WHOLE)
+    for i in range(p.table.size):
+        if not is_summary or may_concern(&before, p.table.data[i].key):
+            p.table.data[i].touched = p.watch.version
+            p.has_news = True
+    watch_release(&before)
+
+
+cdef void follow(Front* f, Polls* p) noexcept nogil:
+    cdef uint64_t newest = newest_version(f)
+    cdef JournalCode code = JOURNAL_READ
+    cdef size_t i
+    if p.table.size == 0:
+        watch_from(&p.watch, f, newest, WHOLE)
+    while p.watch.version < newest and code != JOURNAL_END:
+        if not p.has_news:
+            p.quiet_until = p.watch.version
+        code = watch_next(&p.watch)
+        if code == JOURNAL_READ:
+            for i in range(p.watch.found.size):
+                touch_key(p, p.watch.found.data[i].key, p.watch.found.data[i].version)
+        elif code != JOURNAL_END:
+            touch_unnamed(f, p)
+
+
+# ---- one poll
+
+cdef inline void advance(Op* op, uint64_t version) noexcept nogil:
+    if version >= op.version:
+        op.version = version
+        op.change = WHOLE
+
+
+cdef inline bint is_untouched(const Prefix* prefix, const Op* op) noexcept nogil:
+    return prefix != NULL and (prefix.touched < op.version or (prefix.touched == op.version and op.change == WHOLE))
+
+
+cdef bint skip_if_untouched(const Polls* p, Op* op) noexcept nogil:
+    """Move the poll's position to the newest version, if none of its prefixes was touched since. Returns whether it did."""
+    cdef uint32_t i
+    for i in range(op.arguments):
+        if p == NULL or not is_untouched(find_prefix(p, (<const Key*>op.request)[i]), op):
+            return False
+    advance(op, p.watch.version)
+    return True
+
+
+cdef bint is_wanted(const Op* op, Key key) noexcept nogil:
+    """Whether the key begins with one of the poll's prefixes. These are sorted, and none begins with another."""
+    cdef const Key* prefixes = <const Key*>op.request
+    cdef uint32_t low = 0, high = op.arguments, middle
+    while low < high:
+        middle = (low + high) // 2
+        if key_compare(prefixes[middle], key) <= 0:
+            low = middle + 1
+        else:
+            high = middle
+    return low != 0 and begins_with(key, prefixes[low - 1])
+
+
+cdef JournalCode pass_unnamed(const Op* op, Watch* w) noexcept nogil:
+    cdef Watch before
+    cdef bint passes = pass_over(w, &before)
+    cdef uint32_t i
+    for i in range(op.arguments):
+        passes = passes and not may_concern(&before, (<const Key*>op.request)[i])
+    watch_release(&before)
+    return JOURNAL_READ if passes else JOURNAL_GONE
+
+
+cdef void begin_reply(Call* c, Front* f, Op* op) noexcept nogil:
+    memset(c, 0, sizeof(Call))
+    c.store = f.store
+    c.base = f.store.versions.base
+    c.protocol = 3
+    c.reply = &op.reply
+
+
+cdef JournalCode gather(Front* f, Op* op) noexcept nogil:
+    """Add the next changes to the reply, and advance the position. JOURNAL_READ: the page is full."""
+    cdef JournalCode code = JOURNAL_READ
+    cdef const KeyChange* one
+    cdef size_t i
+    cdef Watch w
+    cdef Call c
+    if skip_if_untouched(<const Polls*>f.polls, op):
+        return JOURNAL_END
+    begin_reply(&c, f, op)
+    memset(&w, 0, sizeof(w))
+    watch_from(&w, f, op.version, op.change)
+    while code == JOURNAL_READ and op.reply.size <= PAGE_BYTES:
+        code = watch_next(&w)
+        if code == JOURNAL_GONE:
+            code = pass_unnamed(op, &w)
+        if code != JOURNAL_READ:
+            break
+        op.version, op.change = w.version, w.number
+        for i in range(w.found.size):
+            one = &w.found.data[i]
+            op.found += is_wanted(op, one.key) and reply_change(&c, one)
+            if op.reply.size > PAGE_BYTES:
+                op.version, op.change = one.version, one.number
+                break
+    watch_release(&w)
+    if c.lost:
+        op.code = ERR_MEMORY
+    return code
+
+
+cdef bint poll_park(Front* f, Op* op) noexcept nogil:
+    cdef int64_t until_ns = f.pass_ns + op.deadline_ns
+    cdef bint has_capacity
+    cdef Parked parked
+    cdef uint32_t i
+    cdef Polls* p
+    if f.polls == NULL:
+        f.polls = calloc(1, sizeof(Polls))
+    p = <Polls*>f.polls
+    if p == NULL:
+        return False
+    if p.parked.size == 0:
+        p.snapshots = snapshot_progress(f)
+    follow(f, p)
+    parked.op = op
+    parked.refresh_at = journal_end(f) + REFRESH_WORDS
+    parked.prefixes = <Prefix**>malloc(op.arguments * sizeof(Prefix*))
+    has_capacity = parked.prefixes != NULL
+    for i in range(op.arguments):
+        if has_capacity:
+            parked.prefixes[i] = keep_prefix(p, (<const Key*>op.request)[i], until_ns + KEPT_NS)
+            has_capacity = parked.prefixes[i] != NULL
+    if not has_capacity:
+        op.code = ERR_MEMORY
+    elif op.version <= p.watch.version and gather(f, op) == JOURNAL_END and op.found == 0 and until_ns > f.pass_ns:
+        if skip_if_untouched(p, op) and not count_abandoned(&op.abandoned) and p.parked.push(parked):
+            op.deadline_ns = until_ns
+            f.polls_due_ns = min(f.polls_due_ns, until_ns) if p.parked.size > 1 else until_ns
+            p.refresh_at = p.parked.data[0].refresh_at
+            return True
+    free(parked.prefixes)
+    return False
+
+
+cdef bint has_changes(const Parked* parked) noexcept nogil:
+    cdef uint32_t i
+    for i in range(parked.op.arguments):
+        if not is_untouched(parked.prefixes[i], parked.op):
+            return True
+    return False
+
+
+cdef void end_some(Front* f, Polls* p, OpChain* ended) noexcept nogil:
+    cdef size_t i, kept = 0
+    cdef Parked one
+    cdef bint is_gone
+    f.polls_due_ns = INT64_MAX
+    for i in range(p.parked.size):
+        one = p.parked.data[i]
+        is_gone = f.ending or count_abandoned(&one.op.abandoned)
+        if not is_gone and p.has_news and has_changes(&one):
+            advance(one.op, p.quiet_until)
+            gather(f, one.op)                   # now, since the journal may move on during the fence
+        elif not is_gone and one.op.deadline_ns > f.pass_ns and one.refresh_at > journal_end(f):
+            f.polls_due_ns = min(f.polls_due_ns, one.op.deadline_ns)
+            p.parked.data[kept] = one
+            kept += 1
+            continue
+        elif not is_gone:
+            advance(one.op, p.watch.version)
+        free(one.prefixes)
+        chain_add(ended, one.op)
+    p.parked.size = kept
+    p.refresh_at = p.parked.data[0].refresh_at if kept else UINT64_MAX
+    p.has_news = False
+
+
+cdef void refresh_after_snapshot(Front* f, Polls* p) noexcept nogil:
+    """After a restart, the journal begins at the newest snapshot. So end all polls, which gives their clients new cursors."""
+    cdef size_t i
+    p.snapshots = snapshot_progress(f)
+    for i in range(p.parked.size):
+        p.parked.data[i].refresh_at = p.refresh_at = 0
+
+
+cdef void polls_step(Front* f, bint abandoned, OpChain* ended) noexcept nogil:
+    cdef Polls* p = <Polls*>f.polls
+    follow(f, p)
+    if p.snapshots != snapshot_progress(f):
+        refresh_after_snapshot(f, p)
+    if p.has_news or abandoned or f.ending or f.polls_due_ns <= f.pass_ns or p.refresh_at <= journal_end(f):
+        end_some(f, p, ended)
+    if p.sweep_ns <= f.pass_ns:
+        p.sweep_ns = f.pass_ns + SWEEP_EVERY_NS
+        sweep(p, f.pass_ns)
+    if p.table.size == 0:
+        polls_release(f)
+
+
+cdef int32_t poll_finish(Front* f, Op* op) noexcept nogil:
+    cdef JournalCode code = JOURNAL_GONE
+    cdef Call c
+    if f.polls != NULL:
+        follow(f, <Polls*>f.polls)
+    if op.version <= newest_version(f):         # after the fence, this member has every version that the group has shown
+        code = gather(f, op)
+    if op.code == ERR_MEMORY or code == JOURNAL_NO_MEMORY:
+        return ERR_MEMORY
+    begin_reply(&c, f, op)
+    if code == JOURNAL_GONE and op.found == 0:
+        reply_error(&c, b"COMPACTED the changes after this place are no longer kept")
+    else:
+        reply_integer(&c, <int64_t>op.version)
+        reply_integer(&c, <int64_t>op.change)
+        reply_integer(&c, code != JOURNAL_END)
+        reply_array_around(&c, 0, 4 * <uint64_t>op.found + 3)
+    return <int32_t>ERR_MEMORY if c.lost else <int32_t>OP_REFUSED
+
+
+cdef void polls_release(Front* f) noexcept nogil:
+    cdef Polls* p = <Polls*>f.polls
+    if p == NULL:
+        return
+    sweep(p, INT64_MAX)
+    p.table.release()
+    p.parked.release()
+    watch_release(&p.watch)
+    free(p)
+    f.polls = NULL

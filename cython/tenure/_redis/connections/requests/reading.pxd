@@ -1,0 +1,27 @@
+"""Commands that only read, carried out on the committed state of this member, behind a fence.
+
+Runs on the thread that serves the client.
+"""
+
+from libc.stdint cimport uint32_t, uint64_t
+
+from tenure._core.blob cimport Blob
+from tenure._redis.call cimport Command
+from tenure._redis.connections.state.types cimport Client, ClientSide
+from tenure._store.tree.node cimport Key
+
+cdef enum Reading:
+    READING_DONE = 0            # the reply is in the client's output
+    READING_ENDED = 1           # it met an expired key and must run as an atomic write; the output is unchanged
+    READING_MEMORY = 2
+
+cdef Reading read_here(
+    ClientSide* s, Client* c, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
+# As `request_of`, with `$` in a blocking XREAD replaced by its meaning here. Such a command has always passed a fence.
+cdef Blob* request_for_leader(
+    ClientSide* s, const Client* c, const Command* command, uint32_t database, const Key* arguments,
+    uint32_t count) noexcept nogil
+# Estimates how many bytes of the first key's value a reply could hold. The estimate is used only to limit how much a client
+# may have under way.
+cdef uint64_t value_bytes_of(
+    ClientSide* s, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil

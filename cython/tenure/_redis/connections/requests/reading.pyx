@@ -1,0 +1,124 @@
+"""Runs read-only commands on this member's committed state. A command sees one root, whatever is applied meanwhile.
+
+The loop thread publishes the roots, so it need not pin the root that it reads. Other threads must pin it.
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+from libc.string cimport memset, strcmp
+from libcpp.atomic cimport memory_order_relaxed
+
+from tenure._core.blob cimport Blob
+from tenure._core.vec cimport Vec
+from tenure._redis.call cimport FLAG_BLOCKING, FLAG_READ, MAX_REPLY, Call
+from tenure._redis.commands.stream_reading cimport FixedIds, fix_stream_ids
+from tenure._redis.connections.requests.rights cimport request_of, user_of
+from tenure._redis.connections.state.wording cimport error
+from tenure._redis.execute cimport execute_read
+from tenure._store.state.effects cimport key_find
+from tenure._store.state.elements cimport TYPE_STRING, elements_count, is_packed, value_bytes
+from tenure._store.tree.node cimport Item, Root
+from tenure._store.tree.space cimport space_at
+from tenure._store.tree.versions cimport Versions, versions_pin, versions_unpin
+from tenure._store.views.received cimport received_time_ms
+
+
+cdef inline const Root* open_root(ClientSide* s, int32_t* slot) noexcept nogil:
+    cdef Versions* v = s.front.store.versions
+    slot[0] = -1
+    if s.thread == NULL:
+        # relaxed: this thread stores it
+        return <const Root*>space_at(v.base, v.shared.published.load(memory_order_relaxed))
+    return versions_pin(v, slot)
+
+
+cdef inline void close_root(ClientSide* s, int32_t slot) noexcept nogil:
+    if slot >= 0:
+        versions_unpin(s.front.store.versions, slot)
+
+
+cdef inline int64_t time_of_read_ms(const ClientSide* s, const Root* root) noexcept nogil:
+    return max(s.now_ms, <int64_t>root.time_ms, received_time_ms(s.front.store.versions.shared))
+
+
+cdef Reading read_here(
+        ClientSide* s, Client* c, const Command* command, uint32_t database, const Key* arguments,
+        uint32_t count) noexcept nogil:
+    cdef size_t before = c.output.size
+    cdef Call call
+    cdef int32_t slot
+    cdef const Root* root
+    cdef bint done
+    root = open_root(s, &slot)
+    memset(&call, 0, sizeof(call))
+    call.command = command
+    call.arguments = arguments
+    call.count = count
+    call.database = database
+    call.protocol = c.protocol
+    call.reply = &c.output
+    call.for_user = user_of(c)
+    call.share = s.front.store.share
+    if not c.no_touch or strcmp(command.name, b"touch") == 0:
+        call.reads = s.front.store.reads
+    done = execute_read(&call, s.front.store.versions.base, root, time_of_read_ms(s, root))
+    close_root(s, slot)
+    if done:                    # otherwise the leader counts the hits and misses
+        s.keys_found += call.found
+        s.keys_absent += call.absent
+    if call.lost:
+        done = c.output.size > MAX_REPLY
+        c.output.size = before
+        return READING_DONE if done and error(
+            &c.output, b"ERR the reply would be too large: ask for less at once") else READING_MEMORY
+    return READING_DONE if done else READING_ENDED
+
+
+cdef Blob* request_for_leader(
+        ClientSide* s, const Client* c, const Command* command, uint32_t database, const Key* arguments,
+        uint32_t count) noexcept nogil:
+    cdef Blob* request = NULL
+    cdef Vec[char] errors       # discarded: the leader reports the same errors
+    cdef FixedIds fixed
+    cdef Call call
+    cdef int32_t slot
+    if not command.flags & FLAG_BLOCKING or not command.flags & FLAG_READ:
+        return request_of(c, command, database, arguments, count)
+    memset(&errors, 0, sizeof(errors))
+    memset(&fixed, 0, sizeof(fixed))
+    memset(&call, 0, sizeof(call))
+    call.command = command
+    call.arguments = arguments
+    call.count = count
+    call.database = database
+    call.reply = &errors
+    call.base = s.front.store.versions.base
+    call.root = open_root(s, &slot)
+    call.now_ms = time_of_read_ms(s, call.root)
+    if fix_stream_ids(&call, &fixed):
+        if fixed.arguments.size:
+            arguments = fixed.arguments.data
+        request = request_of(c, command, database, arguments, count)
+    close_root(s, slot)
+    errors.release()
+    fixed.arguments.release()
+    fixed.texts.release()
+    return request
+
+
+cdef uint64_t value_bytes_of(
+        ClientSide* s, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef const char* base = s.front.store.versions.base
+    cdef uint64_t bytes = 0
+    cdef const Item* item
+    cdef const Root* root
+    cdef int32_t slot
+    if command.first_key <= 0 or <uint32_t>command.first_key >= count:
+        return 0
+    root = open_root(s, &slot)
+    item = key_find(base, root, database, arguments[command.first_key])
+    if item != NULL and (item.type == TYPE_STRING or is_packed(item)):
+        bytes = value_bytes(base, item).size
+    elif item != NULL:
+        bytes = 32 * elements_count(base, item)
+    close_root(s, slot)
+    return bytes

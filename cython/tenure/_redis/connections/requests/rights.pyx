@@ -1,0 +1,94 @@
+"""Checks a client's ACL permissions. A restricted user's requests go to the leader as `tenure.as USER COMMAND...`, and
+are checked again there (_redis/request.pyx).
+"""
+
+from libc.stdint cimport uint32_t
+from libc.stdio cimport snprintf
+from libc.stdlib cimport free, malloc
+from libc.string cimport memcpy
+
+from tenure._redis.connections.state.types cimport (
+    SESSION_AUTH, SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_HELLO, SESSION_PUBSUB, SESSION_QUIT,
+    SESSION_RESET,
+)
+from tenure._redis.request cimport put_command_part, request_new
+from tenure._redis.users.users cimport ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, tell_refusal, user_may
+
+cdef enum:
+    WORD_BYTES = 64
+
+
+cdef inline bint has_words(const Command* command) noexcept nogil:
+    """Whether this row of the table stands for a whole family of subcommands."""
+    return command.session == SESSION_CLIENT or command.session == SESSION_CONFIG or command.session == SESSION_COMMAND or (
+        command.session == SESSION_PUBSUB)
+
+
+cdef inline int lowered(Key word, char* into) noexcept nogil:
+    cdef uint32_t i, size = min(word.size, <uint32_t>WORD_BYTES)
+    for i in range(size):
+        into[i] = word.bytes[i] + 32 if c"A" <= word.bytes[i] <= c"Z" else word.bytes[i]
+    return <int>size
+
+
+cdef bint is_forbidden(
+        const Client* c, const Command* command, const Key* arguments, uint32_t count, char* refusal) noexcept nogil:
+    cdef char word[WORD_BYTES]
+    cdef Refusal why
+    cdef uint32_t at
+    if c.user == NULL or c.user.free or command.session == SESSION_AUTH or command.session == SESSION_HELLO or (
+            command.session == SESSION_QUIT or command.session == SESSION_RESET):
+        return False
+    why = user_may(c.user, command, arguments, count, &at)
+    if why == REFUSED_COMMAND and count > 1 and has_words(command):
+        snprintf(
+            refusal, REFUSAL_BYTES, b"NOPERM this user has no permissions to run the '%s|%.*s' command", command.name,
+            lowered(arguments[1], word), word)
+    elif why != ALLOWED:
+        tell_refusal(why, command, refusal)
+    return why != ALLOWED
+
+
+cdef Key user_of(const Client* c) noexcept nogil:
+    cdef Key no_user
+    if c.user != NULL and not c.user.free:
+        return c.user.name
+    no_user.bytes = NULL
+    no_user.size = 0
+    return no_user
+
+
+cdef const Key* with_user(Key user, const Key* arguments, uint32_t* count) noexcept nogil:
+    """Prefix the arguments with `tenure.as USER`, in a new array that the caller frees; null without memory.
+
+    For an unrestricted user, returns `arguments` itself.
+    """
+    cdef Key* words
+    if user.size == 0:
+        return arguments
+    words = <Key*>malloc((count[0] + 2) * sizeof(Key))
+    if words != NULL:
+        words[0].bytes = b"tenure.as"
+        words[0].size = 9
+        words[1] = user
+        memcpy(words + 2, arguments, count[0] * sizeof(Key))
+        count[0] += 2
+    return words
+
+
+cdef Blob* request_of(
+        const Client* c, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef const Key* words = with_user(user_of(c), arguments, &count)
+    cdef Blob* request = request_new(c.protocol, database, words, count) if words != NULL else NULL
+    if words != arguments:
+        free(<void*>words)
+    return request
+
+
+cdef bint put_part_of(
+        Vec[char]* parts, const Client* c, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef const Key* words = with_user(user_of(c), arguments, &count)
+    cdef bint enough = words != NULL and put_command_part(parts, database, words, count)
+    if words != arguments:
+        free(<void*>words)
+    return enough

@@ -1,0 +1,190 @@
+"""Redirects the requests for other groups' keys, and answers CLUSTER from the map."""
+
+from libc.stdint cimport int64_t
+from libc.stdio cimport snprintf
+from libc.string cimport memset, strcmp, strncmp
+from libcpp.atomic cimport memory_order_relaxed
+
+from tenure._core.blob cimport blob_release
+from tenure._core.vec cimport Vec
+from tenure._net.resp cimport emit_bulk, emit_error, emit_integer, emit_raw, emit_simple, emit_text, resp_integer
+from tenure._redis.call cimport FLAG_READ
+from tenure._redis.connections.state.types cimport SESSION_EXEC, SESSION_WATCH, Transaction, forget_parts, forget_watched
+from tenure._redis.connections.state.wording cimport bulk_text, error, is_word, put_text, wrong_arity
+from tenure._redis.ownership cimport MANY_SLOTS, NO_SLOT, group_of_slot, refusal_with_groups, slot_of, slot_of_request
+from tenure._store.state.store cimport Share
+from tenure._store.tree.codec cimport Reader, reader_of, take_bytes
+
+cdef const char* CROSS_SLOT = b"CROSSSLOT Keys in request don't hash to the same slot"
+cdef const char* FIXED_GROUPS = (
+    b"ERR the settings file fixes the groups, so CLUSTER has only SHARDS, SLOTS, NODES, INFO, MYID and KEYSLOT: "
+    b"see `tenure status`")
+
+
+cdef Key part_of(Blob* map, uint32_t part) noexcept nogil:
+    cdef Reader r = reader_of(map.bytes(), map.size)
+    for _ in range(part):
+        take_bytes(&r)
+    return take_bytes(&r)
+
+
+cdef bint error_with(Client* c, const char* beginning, Key end) noexcept nogil:
+    cdef Vec[char] text
+    cdef bint enough
+    memset(&text, 0, sizeof(text))
+    enough = put_text(&text, beginning) and text.append(end.bytes, end.size) and emit_error(&c.output, text.data, text.size)
+    text.release()
+    return enough
+
+
+# ------------------------------------------------------------------------------------------------------------- routing
+
+cdef inline bint is_for_own_clients(const Command* command) noexcept nogil:
+    return command.name[0] == c"t" and strncmp(command.name, b"tenure.", 7) == 0 and (
+        strcmp(command.name, b"tenure.evictable") != 0)
+
+
+cdef bint is_routed_here(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef Share share = s.front.store.share
+    cdef Transaction* t = &c.transaction
+    cdef int32_t slot
+    c.key_slot = NO_SLOT
+    if is_for_own_clients(command):
+        return c.knows_group
+    if refusal_with_groups(command, arguments, count) != NULL:
+        return False
+    if c.knows_group and command.flags & FLAG_READ:
+        return True
+    slot = slot_of_request(share, command, arguments, count)
+    if command.session == SESSION_EXEC and t.has_slot:
+        slot = t.slot
+    if slot == NO_SLOT:
+        return True
+    if slot == MANY_SLOTS or group_of_slot(share, slot) != share.group:
+        return False
+    if not c.knows_group:
+        c.key_slot = slot
+    if t.open and command.session != SESSION_WATCH:
+        t.slot = <int32_t>MANY_SLOTS if t.has_slot and t.slot != slot else slot
+        t.has_slot = True
+    return True
+
+
+cdef bint refuse_group(ClientSide* s, Client* c) noexcept nogil:
+    cdef Share share = s.front.store.share
+    cdef Blob* map = s.front.orders.retain_map()
+    cdef char text[128]
+    cdef bint enough
+    snprintf(
+        text, sizeof(text), b"WRONGGROUP this member is in group %u of %u; tenure.connect needs all groups in order: ",
+        share.group, share.count)
+    enough = error_with(c, text, part_of(map, MAP_ADDRESSES))
+    blob_release(map)
+    return enough
+
+
+cdef bint reply_moved(Client* c, int32_t slot, Key address) noexcept nogil:
+    cdef char text[32]
+    snprintf(text, sizeof(text), b"MOVED %d ", slot)
+    return error_with(c, text, address)
+
+
+cdef bint redirect(ClientSide* s, Client* c, int32_t slot) noexcept nogil:
+    cdef uint32_t group = group_of_slot(s.front.store.share, slot)
+    cdef Blob* map = s.front.orders.retain_map()
+    cdef Key address = part_of(map, <uint32_t>MAP_GROUPS + group)
+    cdef char text[128]
+    cdef bint enough
+    if address.size:
+        enough = reply_moved(c, slot, address)
+    else:
+        snprintf(text, sizeof(text), b"CLUSTERDOWN no address of group %u is known to be its own: see `tenure status`", group)
+        enough = error(&c.output, text)
+    blob_release(map)
+    return enough
+
+
+cdef void fail_transaction(Client* c, const Command* command) noexcept nogil:
+    c.transaction.broken = c.transaction.open
+    if command.session == SESSION_EXEC:
+        forget_parts(&c.transaction)
+        forget_watched(&c.transaction)
+
+
+cdef bint refuse_route(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef const char* refusal = refusal_with_groups(command, arguments, count)
+    cdef int32_t slot = slot_of_request(s.front.store.share, command, arguments, count)
+    fail_transaction(c, command)
+    if is_for_own_clients(command):
+        return refuse_group(s, c)
+    if refusal != NULL:
+        return error(&c.output, refusal)
+    return error(&c.output, CROSS_SLOT) if slot < 0 else redirect(s, c, slot)
+
+
+# ------------------------------------------------------------------------------------------------------------ commands
+
+cdef bint reply_part(ClientSide* s, Client* c, MapPart part) noexcept nogil:
+    cdef Blob* map = s.front.orders.retain_map()
+    cdef Key text = part_of(map, part)
+    cdef bint enough
+    if part == MAP_SLOTS or part == MAP_SHARDS_2 or part == MAP_SHARDS_3:
+        enough = emit_raw(&c.output, text.bytes, text.size)
+    elif part == MAP_NODES or part == MAP_INFO:
+        enough = emit_text(&c.output, text.bytes, text.size, c.protocol)
+    else:
+        enough = emit_bulk(&c.output, text.bytes, text.size)
+    blob_release(map)
+    return enough
+
+
+cdef bint cluster(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef const Key* what = arguments + 1
+    cdef MapPart part
+    if strcmp(command.name, b"cluster") != 0:       # every member serves all keys of its group, and no slot moves
+        return emit_simple(&c.output, b"OK") if count == 1 else wrong_arity(&c.output, command.name, NULL, 0)
+    if count == 1:
+        return wrong_arity(&c.output, b"cluster", NULL, 0)
+    if is_word(what, b"keyslot"):
+        return emit_integer(&c.output, slot_of(arguments[2])) if count == 3 else wrong_arity(
+            &c.output, b"cluster", what.bytes, what.size)
+    if is_word(what, b"slots"):
+        part = MAP_SLOTS
+    elif is_word(what, b"shards"):
+        part = MAP_SHARDS_3 if c.protocol == 3 else MAP_SHARDS_2
+    elif is_word(what, b"nodes"):
+        part = MAP_NODES
+    elif is_word(what, b"info"):
+        part = MAP_INFO
+    elif is_word(what, b"myid"):
+        part = MAP_MYID
+    else:
+        return error(&c.output, FIXED_GROUPS)
+    return reply_part(s, c, part) if count == 2 else wrong_arity(&c.output, b"cluster", what.bytes, what.size)
+
+
+cdef bint confirm_group(ClientSide* s, Client* c, const Key* numbers) noexcept nogil:
+    cdef Share share = s.front.store.share
+    cdef int64_t group = 0, count = 0
+    c.knows_group = False
+    if c.user != NULL and not c.user.free:
+        return error(&c.output, b"NOPERM GROUP is for users who may run every command on every key")
+    c.knows_group = (
+        resp_integer(numbers[0].bytes, numbers[0].size, &group) and resp_integer(numbers[1].bytes, numbers[1].size, &count)
+        and group == share.group and count == share.count)
+    return c.knows_group or refuse_group(s, c)
+
+
+cdef bint put_identities(ClientSide* s, Client* c) noexcept nogil:
+    cdef char identity[17]
+    # relaxed: observers poll this value
+    snprintf(identity, sizeof(identity), b"%016llx", <unsigned long long>s.front.orders.identity.load(memory_order_relaxed))
+    return (
+        bulk_text(&c.output, b"identity") and bulk_text(&c.output, identity)
+        and bulk_text(&c.output, b"replaced") and reply_part(s, c, MAP_REPLACED))
+
+
+cdef bint put_store_fields(ClientSide* s, Client* c) noexcept nogil:
+    return (
+        bulk_text(&c.output, b"cluster") and reply_part(s, c, MAP_STORE)
+        and bulk_text(&c.output, b"addresses") and reply_part(s, c, MAP_ADDRESSES) and put_identities(s, c))

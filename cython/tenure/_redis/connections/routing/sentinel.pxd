@@ -1,0 +1,14 @@
+"""ROLE and SENTINEL, by which clients find the leader. Runs on the thread that serves the client."""
+
+from libc.stdint cimport uint32_t
+
+from tenure._redis.connections.state.types cimport Client, ClientSide, Front
+from tenure._store.tree.node cimport Key
+
+# `master` or `slave`. Any thread.
+cdef const char* role_of(const Front* f) noexcept nogil
+# Each appends its reply to the client's output; False without memory.
+cdef bint role(ClientSide* s, Client* c) noexcept nogil
+cdef bint sentinel(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil
+# Whether a SENTINEL request has to wait for an election. Its client is then paused, and asks again with each tick.
+cdef bint awaits_election(ClientSide* s, Client* c, const Key* what) noexcept nogil

@@ -1,0 +1,247 @@
+"""Every member answers Sentinel's commands on its own Redis port, so no Sentinel process has to run.
+
+    client -> any member: where is the leader? -> the leader, until that connection breaks or `+switch-master` comes
+
+The leader is the master, every other member is a slave, and each member is a Sentinel to the others. A request may use any
+name for the cluster. SENTINEL MASTERS lists the cluster under its own name and under `mymaster`, which most examples use.
+Answers come from the address table that the loop hands to each side (`addresses.pyx`), so they are this member's view, not
+confirmed by a quorum. A client that is sent to a former leader loses nothing: its commands are forwarded, or it cannot
+connect and asks again.
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint64_t
+from libc.stdio cimport snprintf
+from libc.string cimport memcpy
+from libcpp.atomic cimport memory_order_relaxed
+
+from tenure._core.vec cimport Vec
+from tenure._host.state.gauges cimport gauge_get
+from tenure._host.state.roster cimport ROSTER_ADDRESS_BYTES
+from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_map, emit_raw, emit_simple, resp_format
+from tenure._raft.types cimport LEADER
+from tenure._redis.connections.routing.cluster cimport put_identities
+from tenure._redis.connections.state.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_leader, addresses_of
+from tenure._redis.connections.state.types cimport STANDING_LED
+from tenure._redis.connections.state.wording cimport bulk_text, error, is_word, unknown_subcommand, wrong_arity
+
+cdef enum:
+    RUN_ID_BYTES = 40
+
+
+cdef const char* role_of(const Front* f) noexcept nogil:
+    """Return `master` on the leader, and `slave` elsewhere. Every member accepts reads and writes regardless."""
+    if gauge_get(&f.member.gauges.role) == LEADER:
+        return b"master"
+    return b"slave"                                       # the word that clients expect
+
+
+cdef bint bulk_number(Vec[char]* out, int64_t value) noexcept nogil:
+    cdef char digits[20]
+    return emit_bulk(out, digits, resp_format(value, digits))
+
+
+cdef bint text_pair(Vec[char]* out, const char* name, const char* value) noexcept nogil:
+    return bulk_text(out, name) and bulk_text(out, value)
+
+
+cdef bint number_pair(Vec[char]* out, const char* name, int64_t value) noexcept nogil:
+    return bulk_text(out, name) and bulk_number(out, value)
+
+
+cdef const char* host_of(const MemberAddress* address, const char* otherwise) noexcept nogil:
+    return otherwise if address == NULL else <const char*>address.host
+
+
+# ---- ROLE
+
+cdef bint role_of_leader(Vec[char]* out, const Front* f, const AddressTable* table, uint32_t more) noexcept nogil:
+    cdef const MemberAddress* all = addresses_of(table) if table != NULL else NULL
+    cdef uint32_t count = 0, i
+    cdef bint enough
+    if table != NULL:
+        for i in range(table.count):
+            count += all[i].id != table.self_id
+    enough = (
+        emit_array(out, 3 + more) and bulk_text(out, b"master")
+        and emit_integer(out, <int64_t>gauge_get(&f.member.gauges.last_index)) and emit_array(out, count)
+    )
+    if count != 0:
+        for i in range(table.count):
+            if all[i].id != table.self_id:
+                enough = (
+                    enough and emit_array(out, 3) and bulk_text(out, all[i].host) and bulk_number(out, all[i].port)
+                    and bulk_number(out, <int64_t>all[i].reached)
+                )
+    return enough
+
+
+cdef bint role(ClientSide* s, Client* c) noexcept nogil:
+    """The members of a store with several groups observe each other by ROLE, so their reply also has the identities."""
+    if c.knows_group:
+        return put_role(s, c, 4) and put_identities(s, c)
+    return put_role(s, c, 0)
+
+
+cdef bint put_role(ClientSide* s, Client* c, uint32_t more) noexcept nogil:
+    """Append ROLE's reply, with an array header that counts `more` further elements, which the caller appends."""
+    cdef const Front* f = s.front
+    cdef const AddressTable* table = addresses_in(s.addresses)
+    cdef const MemberAddress* leader = addresses_leader(table)
+    cdef Vec[char]* out = &c.output
+    # relaxed: it orders nothing. With one group it is always STANDING_LED.
+    cdef bint is_led = f.orders.standing.load(memory_order_relaxed) == STANDING_LED
+    if gauge_get(&f.member.gauges.role) == LEADER:
+        return role_of_leader(out, f, table, more)
+    return (
+        emit_array(out, 5 + more) and bulk_text(out, b"slave") and bulk_text(out, host_of(leader, b""))
+        and emit_integer(out, leader.port if leader != NULL else 0)
+        and bulk_text(out, b"connected" if leader != NULL and leader.connected and is_led else b"connect")
+        and emit_integer(out, <int64_t>gauge_get(&f.member.gauges.last_index))
+    )
+
+
+# ---- SENTINEL
+
+cdef void run_id(uint64_t id, char* text) noexcept nogil:
+    """Write a member's id as a Redis run id: 40 hexadecimal digits, zero-terminated."""
+    cdef int i = RUN_ID_BYTES
+    text[i] = 0
+    while i > 0:
+        i -= 1
+        text[i] = b"0123456789abcdef"[id & 15]
+        id >>= 4
+
+
+cdef bint put_instance(Vec[char]* out, const char* name, const MemberAddress* address, const char* kind) noexcept nogil:
+    """Write the five fields that all kinds of instance have."""
+    cdef char id[RUN_ID_BYTES + 1]
+    run_id(address.id, id)
+    return (
+        text_pair(out, b"name", name) and text_pair(out, b"ip", address.host) and number_pair(out, b"port", address.port)
+        and text_pair(out, b"runid", id) and bulk_text(out, b"flags") and put_flags(out, address, kind)
+    )
+
+
+cdef bint put_flags(Vec[char]* out, const MemberAddress* address, const char* kind) noexcept nogil:
+    cdef char flags[48]
+    snprintf(
+        flags, sizeof(flags), b"%s%s", kind, <const char*>b"" if address.connected else <const char*>b",s_down,disconnected")
+    return bulk_text(out, flags)
+
+
+cdef bint put_master(
+        Vec[char]* out, const Front* f, const AddressTable* table, const MemberAddress* leader, const char* name,
+        int32_t protocol
+) noexcept nogil:
+    return (
+        emit_map(out, 9, protocol) and put_instance(out, name, leader, b"master")
+        and number_pair(out, b"config-epoch", <int64_t>gauge_get(&f.member.gauges.term))
+        and number_pair(out, b"num-slaves", table.count - 1) and number_pair(out, b"num-other-sentinels", table.count - 1)
+        and number_pair(out, b"quorum", table.quorum)
+    )
+
+
+cdef bint put_slave(Vec[char]* out, const MemberAddress* address, const MemberAddress* leader, int32_t protocol) noexcept nogil:
+    cdef char name[ROSTER_ADDRESS_BYTES + 8]
+    snprintf(name, sizeof(name), b"%s:%u", address.host, <unsigned int>address.port)
+    return (
+        emit_map(out, 10, protocol) and put_instance(out, name, address, b"slave")
+        and text_pair(out, b"master-link-status", b"ok" if leader != NULL else b"err")
+        and text_pair(out, b"master-host", host_of(leader, b"?"))
+        and number_pair(out, b"master-port", leader.port if leader != NULL else 0)
+        and number_pair(out, b"slave-priority", 100)
+        and number_pair(out, b"slave-repl-offset", <int64_t>address.reached)
+    )
+
+
+cdef bint list_others(
+        Vec[char]* out, const AddressTable* table, uint64_t besides, bint sentinels, int32_t protocol) noexcept nogil:
+    cdef const MemberAddress* leader = addresses_leader(table)
+    cdef const MemberAddress* all
+    cdef char id[RUN_ID_BYTES + 1]
+    cdef uint32_t count = 0, i
+    cdef bint enough
+    if table == NULL:
+        return emit_array(out, 0)
+    all = addresses_of(table)
+    for i in range(table.count):
+        count += all[i].id != besides
+    enough = emit_array(out, count)
+    for i in range(table.count):
+        if all[i].id == besides:
+            continue
+        if sentinels:
+            run_id(all[i].id, id)
+            enough = enough and emit_map(out, 5, protocol) and put_instance(out, id, &all[i], b"sentinel")
+        else:
+            enough = enough and put_slave(out, &all[i], leader, protocol)
+    return enough
+
+
+cdef bint check_quorum(Vec[char]* out, const AddressTable* table) noexcept nogil:
+    if table == NULL or table.usable < table.quorum:
+        return error(out, b"NOQUORUM this member reaches no majority of the members that vote")
+    return emit_simple(out, b"OK a majority of the members that vote is within reach")
+
+
+cdef bint awaits_election(ClientSide* s, Client* c, const Key* what) noexcept nogil:
+    """Clients treat "no master" as an error, so the question waits for a leader as long as a command would. A member that has
+    lost touch with the majority answers at once, so that the client asks the next one."""
+    cdef const AddressTable* table = addresses_in(s.addresses)
+    cdef const MemberAddress* leader = addresses_leader(table)
+    cdef bint is_cut_off = s.leader.port != 0 and table.usable < table.quorum
+    if (leader == NULL or not leader.connected) and not is_cut_off and (
+            is_word(what, b"get-master-addr-by-name") or is_word(what, b"master") or is_word(what, b"masters")):
+        if c.election_until_ns == 0:
+            c.election_until_ns = s.pass_ns + s.front.config.time_limit_ns
+        if s.pass_ns < c.election_until_ns:
+            c.paused = s.has_paused = True
+            return True
+    c.election_until_ns = 0
+    c.paused = False
+    return False
+
+
+cdef bint sentinel(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef const Front* f = s.front
+    cdef const AddressTable* table = addresses_in(s.addresses)
+    cdef const MemberAddress* leader = addresses_leader(table)
+    cdef const Key* what = &arguments[1]
+    cdef Vec[char]* out = &c.output
+    cdef char text[256]
+    cdef uint64_t own_id = gauge_get(&f.member.gauges.member_id)
+    cdef bint alone = is_word(what, b"myid") or is_word(what, b"masters"), enough
+    cdef uint32_t i
+    if not (
+        alone or is_word(what, b"get-master-addr-by-name") or is_word(what, b"master") or is_word(what, b"slaves")
+        or is_word(what, b"replicas") or is_word(what, b"sentinels") or is_word(what, b"ckquorum")
+    ):
+        return unknown_subcommand(out, b"sentinel", what)
+    if count != (2 if alone else 3):
+        return wrong_arity(out, b"sentinel", what.bytes, what.size)
+    if is_word(what, b"myid"):
+        run_id(own_id, text)
+        return bulk_text(out, text)
+    if is_word(what, b"masters"):
+        if leader == NULL:
+            return emit_array(out, 0)
+        enough = emit_array(out, f.names_count)
+        for i in range(f.names_count):
+            enough = enough and put_master(out, f, table, leader, f.names[i], c.protocol)
+        return enough
+    if is_word(what, b"get-master-addr-by-name"):
+        if leader == NULL:
+            return emit_raw(out, b"_\r\n", 3) if c.protocol == 3 else emit_raw(out, b"*-1\r\n", 5)
+        return emit_array(out, 2) and bulk_text(out, leader.host) and bulk_number(out, leader.port)
+    if is_word(what, b"master"):
+        if leader == NULL:
+            return error(out, b"ERR no leader is known here now")
+        i = min(arguments[2].size, <uint32_t>(sizeof(text) - 1))
+        memcpy(text, arguments[2].bytes, i)                # echo the name that the client used
+        text[i] = 0
+        return put_master(out, f, table, leader, text, c.protocol)
+    if is_word(what, b"ckquorum"):
+        return check_quorum(out, table)
+    if is_word(what, b"sentinels"):
+        return list_others(out, table, own_id, True, c.protocol)
+    return list_others(out, table, 0 if leader == NULL else leader.id, False, c.protocol)

@@ -1,0 +1,53 @@
+"""The Redis addresses of all members, and which member leads.
+
+Only the loop touches the mutable `AddressBook`. Any thread may read an `AddressTable`, which is an immutable copy.
+"""
+
+from libc.stdint cimport uint16_t, uint32_t, uint64_t
+
+from tenure._core.blob cimport Blob
+from tenure._core.vec cimport Vec
+from tenure._host.group.member cimport Member
+from tenure._host.state.roster cimport ROSTER_ADDRESS_BYTES, Roster, RosterCode, RosterEntry
+from tenure._net.transport cimport Transport
+
+cdef struct AddressBook:
+    Roster own                  # this member's address, stored without its id; empty if it serves no Redis clients
+    Vec[RosterEntry] heard      # the address that each peer last announced
+    uint64_t revision           # grows with every change
+
+cdef struct MemberAddress:
+    uint64_t id
+    uint64_t reached            # its last log index, as known to this member as leader; 0 if unknown or for this member
+    bint connected              # whether this member is connected to it; always true for this member itself
+    uint16_t port
+    char host[ROSTER_ADDRESS_BYTES]
+
+cdef struct AddressTable:
+    # An immutable table of addresses. Its entries follow it in memory, and `addresses_of` returns them.
+    uint64_t self_id
+    uint64_t leader             # 0: none is known
+    uint32_t quorum             # of members that vote
+    uint32_t usable             # members that vote and are connected to this one, itself included
+    uint32_t count
+
+cdef RosterCode book_set_own(AddressBook* b, const char* address, size_t size) noexcept nogil
+# Call this when a peer connects. Sends the peer this member's Redis address, or a message that it has none.
+cdef void book_greet(const AddressBook* b, Transport* t, uint32_t kind, uint64_t peer) noexcept nogil
+# Records the address that a peer announces. Malformed bytes change nothing.
+cdef void book_data(AddressBook* b, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil
+cdef void book_release(AddressBook* b) noexcept nogil
+
+# Builds a `AddressTable` of the current members with known addresses, sorted by id; null without memory.
+cdef Blob* addresses_new(const AddressBook* b, const Member* m) noexcept nogil
+cdef bint addresses_equal(Blob* one, Blob* other) noexcept nogil
+
+cdef inline const AddressTable* addresses_in(Blob* table) noexcept nogil:
+    if table == NULL:
+        return NULL
+    return <const AddressTable*>table.bytes()
+
+cdef const MemberAddress* addresses_of(const AddressTable* table) noexcept nogil
+# Null: there is no leader, or its address is unknown.
+cdef const MemberAddress* addresses_leader(const AddressTable* table) noexcept nogil
+cdef bint is_connected(const Member* m, uint64_t id) noexcept nogil        # loop thread only

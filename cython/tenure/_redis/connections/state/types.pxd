@@ -1,0 +1,509 @@
+"""The structs of the Redis front end, and which thread owns each.
+
+    Front -> ClientSide (one thread's share of the clients) -> Client (a connection) -> Op (a command not answered at once)
+
+A client side belongs to one thread: the loop, or one of the I/O threads. It parses requests, answers those that it can by
+itself, and keeps each client's replies in the order of its commands. `Client.first` is the oldest command without a reply.
+Later commands wait, either as Ops behind it or as unparsed bytes.
+
+The *op side* is the rest of Front, and only the loop touches it. It handles the commands that wait for the log, a quorum or
+the leader. An op is *settled* once its outcome is final.
+
+    an Op is handed to the op side (`op_begin`), comes back settled exactly once (`op_settle`), and only then gets its reply
+
+The loop's own client side hands ops over and gets them back by direct calls. An I/O thread's side uses chains of ops in
+queues. While the op side has an op, the client side touches only its `client` and `next`. The ops of a client that
+disconnects stay with the op side, and are freed when they come back. Both sides own an op in only one case: the op has timed
+out while a completion still refers to it. Only then is `references` used as a reference count.
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
+from libcpp.atomic cimport atomic
+
+from tenure._core.blob cimport Blob
+from tenure._core.posix cimport pthread_t
+from tenure._core.queue cimport Queue
+from tenure._core.vec cimport Vec
+from tenure._core.wakeup cimport LoopWakeup
+from tenure._host.group.member cimport Member
+from tenure._host.requests.evaluator cimport Evaluator
+from tenure._host.requests.forwarder cimport Forwarder
+from tenure._host.state.waiter cimport Completion
+from tenure._net.resp cimport RespLimits, RespParser
+from tenure._net.tls cimport Tls, TlsContext
+from tenure._net.transport cimport Transport
+from tenure._redis.call cimport Command
+from tenure._redis.connections.state.addresses cimport MemberAddress, AddressBook
+from tenure._redis.users.users cimport User
+from tenure._store.state.store cimport Store
+from tenure._store.tree.node cimport Key
+
+cdef enum:
+    LISTENER_SLOT = 0xFFFFFF
+    SLOT_BITS = 24                  # the low bits of an epoll token; above them are 32 bits of generation and the tag
+    NAME_BYTES = 128                # of a client's name
+    MAX_IO_THREADS = 64
+    COMMANDS_PER_PASS = 64          # of one client
+    MAX_UNREAD_BYTES = 32 << 20    # of messages and invalidations; a client with more unread is closed, as in Redis
+
+cdef enum OpKind:
+    OP_IS_WRITE = 1                 # waits for apply, here or on the leader
+    OP_IS_READ = 2                  # waits for a quorum, or for the removal of an expired key
+    OP_IS_FANOUT = 3                # goes from thread to thread, to the clients of each (client_commands.pxd)
+    OP_IS_POLL = 4                  # waits for a change of keys, and then for a quorum (polls.pxd)
+
+cdef enum OpCode:
+    # Results of a command in addition to Code and Outcome.
+    OP_REFUSED = 201                # `reply` holds the whole reply: an error, or the result of a poll
+    OP_LISTED = 202                 # a fan-out has visited every thread
+    OP_SENT_ON = 203                # the op never left this member, and its client is redirected (redirection.pxd)
+
+cdef enum Standing:
+    # Whether a member of one of several groups reaches its leader (redirection.pxd).
+    STANDING_LED = 0                # it leads, or hears from its leader
+    STANDING_LEADERLESS = 1
+    STANDING_STRANDED = 2
+
+cdef enum RedirectionFlags:
+    FOLLOWS_DOUBT = 1 << 0          # the commands that the client has sent so far must not be redirected
+    WAS_REDIRECTED = 1 << 1         # the client has got MOVED for a key of this group
+    CLOSES_WHEN_IDLE = 1 << 2
+
+cdef enum Fanout:
+    FANOUT_LIST = 0
+    FANOUT_KILL = 1                 # `how` 1: the old form of CLIENT KILL, by address
+    FANOUT_UNBLOCK = 2              # `how`: UnblockHow
+
+cdef enum UnblockHow:
+    UNBLOCK_TIMEOUT = 1             # as if its time was up
+    UNBLOCK_ERROR = 2
+
+cdef enum Hearing:
+    # CLIENT REPLY
+    HEARS_ALL = 0
+    HEARS_NOTHING = 1
+    HEARS_BUT_NEXT = 2              # after CLIENT REPLY SKIP: the next command gets no reply
+    HEARS_BUT_THIS = 3              # the current command gets no reply
+
+cdef struct Op:
+    Completion completion           # must be first, so that a Completion* can be cast to its op
+    ClientSide* side                # its owner; never changes
+
+    # Only the client side touches these.
+    Client* client                  # null: the client is gone, and the reply is dropped
+    Op* next                        # the client's next command
+    bint answered                   # the op is back, and the client side owns all its fields again
+    int64_t since_ns                # CLOCK_MONOTONIC of the pass in which it came
+    int64_t tag                     # not 0: it is answered out of turn (tagged.pxd)
+    int32_t key_slot                # `Client.key_slot` of its request
+    bint tracked                    # its client may cache the reply (tracking.pxd)
+    bint marked                     # its request is between two author marks (tracking.pxd)
+    Vec[char] invalidations         # invalidations that must be sent after its reply
+    Vec[char] queued                # of EXEC: `Transaction.queued`
+    bint (*finish)(ClientSide* s, Client* c, Op* op) noexcept nogil     # of a transaction: appends the reply
+
+    # The op side owns these from the hand-over until the answer, and the client side before and after.
+    Op* newer                       # in the list of deadlines, or in a chain on its way between the sides
+    uint8_t kind                    # OpKind
+    uint32_t database
+    bint unheard                    # its client wants no reply
+    bint is_watch                   # its answer holds the versions that the next EXEC checks
+    bint configures                 # an EXEC with CONFIG SET
+    bint blocks                     # it may block without a deadline, and its client's later commands wait
+    uint32_t abandoned              # nonzero: it was cancelled; the client side sets this while the op side has the op
+    uint32_t seat                   # its client's slot, which identifies the requests of one connection
+    uint64_t number                 # of OP_IS_FANOUT: the id of the client that sent it
+    int32_t code                    # Code or Outcome
+    uint8_t fanout                  # of OP_IS_FANOUT
+    uint8_t how                     # of OP_IS_FANOUT: see `Fanout`
+    uint8_t unblocked               # for a blocked command: CLIENT UNBLOCK ended it (UnblockHow)
+    uint32_t found                  # of OP_IS_FANOUT: clients that matched; of OP_IS_POLL: changes
+    uint32_t visited                # of OP_IS_FANOUT: the sides visited so far
+    uint64_t version                # of OP_IS_POLL: its position in the journal
+    uint64_t change                 # of OP_IS_POLL: the number of the change within that version
+    uint64_t leader                 # a hint that came with the code
+    uint64_t held_bytes             # the bytes of its request and reply that count towards `Client.held_bytes`
+    Blob* payload                   # of a write: the request; owned
+    Blob* value                     # of a write: the reply; owned
+    Blob* withdrawal                # for a command that waits for a lock: the request that releases it; owned
+    Vec[char] reply                 # of a request that was refused while others were under way, or of OP_IS_FANOUT
+    const Command* command
+    char* request                   # of a read: its slices and their bytes, one allocation; owned
+    uint32_t arguments
+    bint shared                     # both sides own the op, and `references` is its reference count
+    uint32_t references
+
+    # Only the op side touches these, even after the answer.
+    Op* older                       # all ops without an outcome, in order of their deadlines
+    int64_t deadline_ns             # a poll arrives with the duration of its wait here
+    bint outstanding                # a completion or a read batch refers to it
+    bint settled                    # `code` and the other result fields are final
+
+cdef struct OpList:
+    Op* oldest                      # linked by `newer` and `older`
+    Op* newest
+
+cdef struct OpChain:
+    Op* first                       # linked by `newer`, in order
+    Op* last
+
+cdef inline void chain_add(OpChain* chain, Op* op) noexcept nogil:
+    op.newer = NULL
+    if chain.first == NULL:
+        chain.first = op
+    else:
+        chain.last.newer = op
+    chain.last = op
+
+cdef struct Subscription:
+    # See subscriptions.pxd.
+    uint32_t kind                   # Listening
+    Key name                        # its bytes are owned
+    bint catches_up                 # a transaction has just made it, and it has not seen `Transaction.missed` yet
+
+cdef enum SessionCommand:
+    # The values of `Command.session`; 0: not a session command.
+    SESSION_AUTH = 1
+    SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_DISCARD, SESSION_ECHO, SESSION_EXEC, SESSION_HELLO, SESSION_INFO
+    SESSION_MULTI, SESSION_OPERATION, SESSION_PING, SESSION_PSUBSCRIBE, SESSION_PUNSUBSCRIBE, SESSION_QUIT, SESSION_ROLE
+    SESSION_SELECT, SESSION_PUBSUB, SESSION_RESET, SESSION_SENTINEL, SESSION_SSUBSCRIBE, SESSION_SUBSCRIBE, SESSION_SUNSUBSCRIBE
+    SESSION_UNSUBSCRIBE, SESSION_UNWATCH, SESSION_WATCH, SESSION_CANCEL, SESSION_POLL, SESSION_QUEUE
+
+cdef struct Transaction:
+    # See transactions.pyx.
+    bint open                       # MULTI was received
+    bint broken                     # a command was refused since MULTI, so EXEC fails
+    bint writes                     # a queued command may change the store
+    bint defers                     # a queued command concerns the connection
+    bint configures                 # a queued command changes a setting of the group
+    bint subscribes                 # a queued command may subscribe
+    Op* finishing                   # an EXEC that `defers` and is under way: later commands wait for it
+    uint32_t database               # of the next queued command
+    bint has_slot                   # in a group of a larger store: a queued command has keys
+    int32_t slot                    # ... and their slot, or MANY_SLOTS (ownership.pxd)
+    uint32_t watches_under_way
+    uint32_t watched_count
+    uint32_t parts_count
+    Vec[char] watched               # this and the next field are in the format of `request.pxd`
+    Vec[char] parts
+    Vec[char] queued                # for each part: its command, and the arguments if this member needs them again
+    Vec[char] missed                # messages published while an EXEC that `subscribes` is under way
+
+cdef inline void forget_parts(Transaction* t) noexcept nogil:
+    t.open = t.broken = t.writes = t.defers = t.configures = t.subscribes = t.has_slot = False
+    t.parts_count = 0
+    t.parts.release()
+    t.queued.release()
+
+cdef inline void forget_watched(Transaction* t) noexcept nogil:
+    t.watched_count = 0
+    t.watched.release()
+
+cdef enum TrackingFlags:
+    # In the order in which CLIENT TRACKINGINFO lists them.
+    TRACKING_ON = 1 << 0
+    TRACKING_BCAST = 1 << 1
+    TRACKING_OPTIN = 1 << 2
+    TRACKING_OPTOUT = 1 << 3
+    TRACKING_CACHING = 1 << 4       # CLIENT CACHING applies to the next command or transaction
+    TRACKING_NOLOOP = 1 << 5
+    TRACKING_BROKEN = 1 << 6        # the client that `redirect` names is gone
+
+cdef struct Tracking:
+    # See tracking.pxd.
+    uint32_t flags                  # 0: off
+    uint64_t redirect               # the id of the client that receives the invalidations; 0: this one
+    Op* last_read                   # the newest tracked read that is at the leader
+    Vec[Key] prefixes               # of BCAST, sorted; their bytes are owned
+    Vec[char] batch                 # the keys of the next invalidation, as RESP
+    uint64_t batch_count
+
+cdef struct Client:
+    int fd                          # -1: closed
+    Tls* tls                        # null: in the clear
+    bint shaking                    # the TLS handshake is not finished
+    uint32_t slot
+    uint64_t token
+    uint64_t id
+    Vec[char] input
+    size_t input_head               # consumed up to here
+    RespParser parser
+    Vec[char] output
+    size_t output_head              # sent up to here
+    Op* first
+    Op* last
+    uint32_t ops
+    bint blocked                    # its last op waits for a key
+    uint8_t ops_kind                # the OpKind of all its ops: reads and writes do not overtake each other
+    uint64_t held_bytes             # the sum over its ops
+    Vec[Op*] tagged                 # its tagged waits, which are not in the queue of ops but count in `held_bytes`
+    bint has_tagged_answers
+    int32_t protocol                # 2 or 3
+    bint authenticated
+    bint knows_group                # it has named this member's group in HELLO (cluster.pxd)
+    uint8_t redirection             # RedirectionFlags
+    int32_t key_slot                # with several groups: the slot that MOVED names for the latest request; negative: none
+    User* user                      # null: the user `default`, without stored rules (authentication.pxd)
+    bint ready                      # it is in ClientSide.ready
+    bint dirty                      # it is in ClientSide.dirty
+    bint readable                   # the socket may hold bytes
+    bint request_waits              # a parsed request that may not begin yet
+    bint stalled                    # its input is not parsed, because it has too much under way
+    bint closing                    # nothing more is read; closes once the output is sent
+    bint full                       # it reads no replies, and its buffered input has reached the limit
+    int64_t taken_ns                # when it last read a part of a reply, or became full
+    uint32_t database
+    bint lingering                  # our side is shut down, and further input is discarded
+    bint at_end                     # the client shut its side down
+    uint32_t watched                # epoll events asked for
+    int64_t since_ns
+    int64_t linger_until_ns
+    int64_t last_command_ns
+    const Command* last_command
+    uint32_t name_size
+    char name[NAME_BYTES]
+    char library[2][NAME_BYTES]     # of CLIENT SETINFO: its name and its version, zero-terminated
+    bint no_touch                   # CLIENT NO-TOUCH
+    char address[64]
+    char local_address[64]
+    Vec[Subscription] subscriptions
+    Tracking tracking
+    bint monitoring                 # it has sent MONITOR (monitors.pxd)
+    uint64_t monitored_to           # ... and has been shown the commands up to this position
+    bint paused                     # its request waits for the end of a pause (pauses.pxd)
+    int64_t election_until_ns       # while it is paused for an election: the deadline (sentinel.pxd); otherwise 0
+    uint8_t hearing                 # Hearing
+    Transaction transaction
+    Client* next_dead
+
+cdef struct ReadBatch:
+    # Reads that one ReadIndex confirms; all of them were parsed before it was asked for.
+    Completion completion
+    Front* front
+    Vec[Op*] ops
+
+cdef struct FrontConfig:
+    const char* address             # numeric
+    uint32_t port
+    uint32_t io_threads             # 0: the loop serves the clients
+    RespLimits limits
+    uint32_t max_clients
+    uint32_t max_ops                # of one client
+    uint64_t max_ops_bytes          # a client is not read while its pending commands and their replies hold this much
+    uint64_t max_output_bytes       # a client's commands wait while it has this much unsent output
+    uint64_t max_backlog_bytes      # input that a client may send without reading replies, before it is closed
+    int64_t time_limit_ns           # of a command
+    int64_t stranded_after_ns       # with several groups (redirection.pxd)
+    const char* password            # may be null
+    size_t password_size
+    TlsContext* tls                 # null: in the clear. The front end takes a reference of its own.
+    const char* name                # of the cluster, for Sentinel clients; null: none
+
+
+cdef extern from "tenure/_redis/connections/state/types.hpp" namespace "tenure" nogil:
+    cdef cppclass FrontNumbers[Number]:
+        Number clients
+        Number accepted
+        Number refused                  # connections over the limit
+        Number commands
+        Number lease_hits               # reads served under the lease
+        Number lease_misses             # reads for which no lease was valid
+        Number read_index_reads         # of these, served after a quorum confirmed
+        Number ended_keys               # reads that met an expired key and had it removed
+        Number writes                   # for the log
+        Number forwarded                # of these, begun while another member led
+        Number unknown_outcomes
+        Number protocol_errors
+        Number overfull                 # clients that were closed because they read no replies
+        Number keys_found
+        Number keys_absent
+        Number expired_keys             # that this member removed as a leader
+        Number expired_fields           # hash fields that this member removed as a leader
+        Number evicted_keys             # keys that this member evicted as a leader
+        Number error_replies
+        Number input_bytes
+        Number output_bytes
+        Number passes                   # of a thread
+        Number busy_ns                  # of a thread: time spent awake
+    cdef cppclass FrontGauges(FrontNumbers[atomic[uint64_t]]):
+        atomic[uint64_t] blocked            # clients that wait for a key; the loop counts
+    ctypedef FrontNumbers[uint64_t] FrontCounts
+    enum: FRONT_COUNTS
+    const char* front_count_name(size_t i) noexcept
+    uint64_t front_count(const FrontCounts* counts, size_t i) noexcept
+
+    enum: OBSTACLE_BYTES
+
+    cdef cppclass FrontOrders:
+        atomic[int64_t] paused_until_ns     # CLOCK_MONOTONIC
+        atomic[bint] pauses_reads
+        atomic[bint] knows_leader
+        atomic[uint32_t] standing
+        atomic[uint64_t] identity
+        atomic[bint] is_replaced
+        atomic[int64_t] sampled_ns
+        atomic[int64_t] sampled_commands
+        atomic[int64_t] commands_per_s
+        void set_obstacle(const char* text, size_t size) noexcept
+        void copy_obstacle(char* out) noexcept
+        void set_map(Blob* map) noexcept
+        Blob* retain_map() noexcept
+
+    cdef cppclass SideThread:
+        Queue arrivals
+        Queue answers
+        LoopWakeup wakeup
+        pthread_t thread
+        bint started
+        atomic[uint32_t] stopping
+        atomic[uint32_t] quiet
+        atomic[Blob*] addresses
+        Queue news
+
+    # Opaque here: their headers are slow to compile, so only the modules that use them include them.
+    cdef cppclass Subscribers:
+        pass
+    cdef cppclass Directory:
+        pass
+    cdef cppclass Listeners:
+        pass
+    cdef cppclass Monitors:
+        pass
+    cdef cppclass SlowCommands:
+        pass
+    cdef cppclass Statistics:
+        pass
+
+    cdef cppclass FrontInbox:
+        Queue queue
+
+    FrontOrders* front_orders_new() noexcept
+    void front_orders_free(FrontOrders* orders) noexcept
+    FrontGauges* front_gauges_new() noexcept
+    void front_gauges_free(FrontGauges* gauges) noexcept
+    void front_counts_add(FrontCounts* to, const FrontGauges* of) noexcept
+    void front_counts_note(FrontGauges* to, const FrontCounts* of) noexcept
+    void front_counts_since(FrontCounts* counts, const FrontGauges* noted) noexcept
+    SideThread* side_thread_new() noexcept
+    void side_thread_free(SideThread* thread) noexcept
+    FrontInbox* front_inbox_new() noexcept
+    void front_inbox_free(FrontInbox* inbox) noexcept
+    bint op_last_reference(uint32_t* references) noexcept
+    void note_abandoned(uint32_t* count) noexcept
+    uint32_t count_abandoned(const uint32_t* count) noexcept
+
+
+cdef struct ClientSide:
+    # One thread's share of the clients. Its thread alone touches it, except for what never changes, the gauges and
+    # `thread`.
+    Front* front
+    SideThread* thread              # null: the loop's own
+    FrontGauges* gauges
+    uint32_t number                 # in Front.sides
+    int epoll_fd
+    uint32_t generation             # of tokens
+    bint ending                     # no more commands are begun
+    Vec[Client*] clients            # by slot; null: free
+    Vec[uint32_t] free_slots
+    uint32_t lingering_count
+    uint32_t full_count
+    uint32_t shaking_count
+    uint32_t monitors_count
+    size_t tagged_count             # waits of all its clients
+    int64_t beat_ns                 # when the clients with tagged waits get their next beat
+    bint has_paused                 # some clients are paused, and a tick resumes them
+    Client* dead
+    Vec[Client*] ready              # have something to do this pass
+    Vec[Client*] dirty              # have something to send
+    Vec[Key] arguments              # of the current request
+    Vec[char] refusal               # scratch
+    Op* free_ops
+    OpChain outbox                  # of an I/O thread: ops to hand to the loop
+    uint64_t away                   # of a thread: its ops that are not back yet
+    int64_t pass_ns                 # CLOCK_MONOTONIC of the pass
+    int64_t now_ms                  # the group's time when the pass began
+    Listeners* listeners            # the subscriptions of its clients
+    uint64_t tracked                # keys that are registered for its clients (tracking.pyx)
+    uint64_t users_version          # of the group's users, as this side knows them (authentication.pyx)
+    int64_t users_checked_at         # the applied index at which it last checked for a newer version
+    Blob* addresses                    # the newest `AddressTable` that this side got; one reference
+    MemberAddress leader                    # the last leader whose address was known; port 0: none yet
+    uint64_t keys_found
+    uint64_t keys_absent
+    Vec[Client*] broadcasts         # its clients that track by prefix
+    Vec[Client*] subscribing        # its clients that record `Transaction.missed`
+    Statistics* statistics          # any thread reads them
+    const Command* commands         # the first row of the table, from which `statistics` counts
+    const Command* turn[COMMANDS_PER_PASS]      # the commands that the current client has begun in this pass
+    uint32_t turn_count
+
+cdef struct Front:
+    # The op side, which only the loop touches, and the constants that all sides share.
+    FrontConfig config
+    char* password                  # owned copies of what the configuration points to
+    uint32_t references             # one each for the host and the Python objects that read its counters
+    Member* member
+    Store* store                    # holds a reference
+    ClientSide** sides              # the first is the loop's own; then one for each thread
+    uint32_t sides_count
+    FrontInbox* inbox               # from the threads; null without any
+    LoopWakeup* wakeup              # wakes the loop
+    int64_t started_ns
+    FrontGauges* noted              # the counts when CONFIG RESETSTAT last came; any thread
+    uint32_t port
+    char* cluster_name              # owned; null: it has none
+    const char* names[2]            # the names under which Sentinel clients find the cluster
+    uint32_t names_count
+
+    int epoll_fd
+    int listen_fd
+    bint accepting
+    bint stopping
+    bint ending                     # the loop is at its end
+    Forwarder* forwarder            # the host's
+    const Evaluator* evaluator      # the host's
+    Transport* transport            # the host's
+    uint32_t groups                 # the host's number of groups; clients reach only the first
+    Vec[Store*] other_stores        # the stores of the other groups, for INFO; holds a reference to each
+    uint32_t token_tag              # the highest byte of its epoll tokens
+    uint32_t address_kind             # the kind of data frame that carries this member's Redis address
+    FrontGauges* gauges             # those of the loop's own side
+    OpChain* answered               # by side: ops on their way back to that side's thread
+    uint32_t answered_count         # sides with a chain that is not empty
+    uint64_t member_id
+    Subscribers* subscribers        # any thread
+    SlowCommands* slow              # any thread
+    Monitors* monitors              # any thread
+    FrontOrders* orders             # any thread
+    Directory* directory            # any thread
+    uint64_t mark_secret            # random: tells this front end's author marks from all others (tracking.pxd)
+    uint64_t author                 # the local client whose marked changes are being applied, or 0
+    uint32_t subscribers_kind       # the kind of data frame that carries subscriber counts
+    uint32_t subscribers_reported   # the value of `Subscribers.news` at the last report to peers
+    Vec[char] news                  # messages of this pass (subscriptions.pyx)
+    Vec[Blob*]* untold              # by side: messages that did not fit into the thread's queue yet
+    AddressBook book                  # the Redis addresses of the other members
+    uint64_t told_revision          # this and the next fields: the state when the sides last got a table
+    uint64_t told_configuration
+    uint64_t told_leader
+    uint64_t users_told             # the version of the group's users that all sides were notified of
+    int64_t tell_addresses_ns          # CLOCK_MONOTONIC: when the members' progress is next published
+    uint64_t next_client_id
+    int64_t pass_ns                 # CLOCK_MONOTONIC of the pass
+    int64_t leaderless_ns           # with several groups: since when no leader is within reach; 0: one is
+    OpList timed                    # without an outcome, by deadline
+    OpList blocked                  # blocking ops, which have no deadline, in order of arrival
+    uint32_t abandoned              # how many clients of I/O threads disconnected while blocked (`note_abandoned`)
+    uint32_t abandoned_seen
+    void* polls                     # the state of `polls.pyx`; null: no client has polled lately
+    int64_t polls_due_ns            # no parked poll times out before this
+    ReadBatch* reads                # the unconfirmed reads of this pass; null: none yet
+    ReadBatch* reads_again          # reads that found no leader, and are retried at the next tick
+
+
+cdef inline void remove_client(Vec[Client*]* clients, const Client* c) noexcept nogil:
+    cdef size_t i
+    for i in range(clients.size):
+        if clients.data[i] == c:
+            clients.remove(i)
+            return

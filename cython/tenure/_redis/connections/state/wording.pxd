@@ -1,0 +1,30 @@
+"""Replies and errors of connection commands. Each returns False without memory."""
+
+from libc.stdint cimport int64_t
+
+from tenure._core.vec cimport Vec
+from tenure._redis.connections.state.types cimport MAX_UNREAD_BYTES, Client, ClientSide
+from tenure._store.tree.node cimport Key
+
+cdef bint error(Vec[char]* out, const char* text) noexcept nogil       # `text` begins with the error code: "ERR ..."
+cdef bint bulk_text(Vec[char]* out, const char* text) noexcept nogil
+cdef bint wrong_arity(Vec[char]* out, const char* name, const char* subcommand, size_t subcommand_size) noexcept nogil
+cdef bint unknown_subcommand(Vec[char]* out, const char* command, const Key* subcommand) noexcept nogil
+cdef bint is_word(const Key* argument, const char* word) noexcept nogil        # ignores case; `word` is in lower case
+
+# Pieces of a text that becomes one reply.
+cdef bint put_text(Vec[char]* out, const char* text) noexcept nogil
+cdef bint put_number(Vec[char]* out, int64_t value) noexcept nogil
+cdef bint put_field(Vec[char]* out, const char* name, int64_t value) noexcept nogil        # a line of INFO
+
+cdef Key text_key(const char* text) noexcept nogil      # without the terminating zero
+# Where the reply that begins at `at` ends, with all that is nested in it; at most `end`.
+cdef const char* reply_end(const char* at, const char* end) noexcept nogil
+cdef const char* line_end(const char* at, const char* end) noexcept nogil       # where the line at `at` ends
+# Call this after appending a push message. If `whole` is False, the message is missing or incomplete, and the connection is
+# closed. The client could not otherwise notice that it missed a message.
+cdef void pushed(ClientSide* s, Client* c, bint whole) noexcept nogil
+
+cdef inline bint keeps_up(const Client* c) noexcept nogil:
+    """Whether the client reads fast enough to be sent another message."""
+    return c.output.size - c.output_head <= MAX_UNREAD_BYTES

@@ -1,0 +1,57 @@
+"""The default name of a cached function, and the other names that the same function may have. Any thread.
+
+A script's functions are named after its module or file, so their names depend on how the script was started.
+"""
+
+from __future__ import annotations
+
+import inspect
+import os
+import sys
+from itertools import takewhile
+from pathlib import Path
+from typing import Any
+
+from tenure._api.caching.outages import warn_once
+
+__all__ = ["default_names_of", "name_of"]
+
+MAIN = ("__main__", "__mp_main__")
+LINKED = (
+    "the script %s is a link, so its cached functions have other names under its other paths, and an invalidation "
+    "may miss their results: give each a `name`"
+)
+
+
+def name_of(thing: Any) -> str:
+    """Return the module and qualified name of a function or class.
+
+    A child of `multiprocessing` imports the main module as `__mp_main__`, which is mapped back to `__main__`.
+    """
+    return f"{'__main__' if thing.__module__ == '__mp_main__' else thing.__module__}.{thing.__qualname__}"
+
+
+def default_names_of(function: Any) -> list[str]:
+    """Return a function's default name, followed by those that it has if its script is started in another way."""
+    if function.__module__ not in MAIN:
+        return [name_of(function)]
+    variables = getattr(inspect.unwrap(function), "__globals__", {})
+    if variables.get("__name__") not in MAIN:
+        variables = getattr(sys.modules.get(function.__module__), "__dict__", {})
+    modules = [getattr(variables.get("__spec__"), "name", "__main__")]
+    if (file := Path(variables.get("__file__") or "<stdin>")).name != "<stdin>":
+        if os.path.islink(file):  # noqa: PTH114 - it never raises
+            warn_once(LINKED, str(file))
+        modules += (*modules_of(file), *modules_of(Path(os.path.realpath(file))))
+    names = (f"{module}.{function.__qualname__}" for module in modules if module not in MAIN)
+    return [*(name.encode(errors="backslashreplace").decode() for name in names), name_of(function)]
+
+
+def modules_of(file: Path) -> list[str]:
+    """Return a script's name when it is run as a file, and then as a module of each package that may contain it.
+
+    A package needs no `__init__.py`, so every directory counts whose name could be imported.
+    """
+    packages = list(takewhile(str.isidentifier, reversed(file.parent.parts)))
+    dotted = (".".join([*reversed(packages[: depth + 1]), file.stem]) for depth in range(len(packages)))
+    return [f"{file.parent.name}.__main__" if file.stem == "__main__" else file.stem, *dotted]

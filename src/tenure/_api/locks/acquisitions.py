@@ -1,0 +1,398 @@
+"""`Acquisition`: one attempt to hold a lock, with its requests, and until when the lock is certainly held.
+
+A lock's *terms* are its validated arguments. An acquisition's *block* is the code that runs while the lock is held. The
+Raft group, which is reached through a *backend*, knows an acquisition by its random *holder id*, and keeps a *note*
+that names its process. `Renewals` renews the lock on the background thread, which runs tenure's own tasks. A *role*
+(the lock of an election) is a lock, too. So are a semaphore's *permits*, one for each holder, and its *queue*, for
+which waiters wait. These have a prefix in their *stored name*, the name that the group sees.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import secrets
+import time
+from typing import TYPE_CHECKING, Literal, TypeAlias
+
+from tenure._api import problems
+from tenure._api.activity import activity_of, count
+from tenure._api.codec import locks
+from tenure._api.commands import bounded_ms, duration_ms
+from tenure._api.holders import own_note
+from tenure._api.repetitions import as_repetition
+from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
+from tenure._process.forks import this_process
+from tenure._process.waiting import Flag, Notifier
+from tenure.config import refuse
+from tenure.errors import Closed, InvalidArgument, LockHeld, OutcomeUnknown, Refused, TenureError, Timeout
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator
+
+    from tenure._api.backend import Backend
+    from tenure._api.locks.blocks import Block
+    from tenure.config import Duration
+
+__all__ = [
+    "ASKS_AGAIN",
+    "CERTAIN",
+    "DISMISSED",
+    "ROLE",
+    "SEMAPHORE",
+    "Acquisition",
+    "AsyncLoss",
+    "Loss",
+    "Terms",
+    "described",
+    "is_listed",
+    "logger",
+    "refuses_notes",
+]
+
+logger = get_logger("tenure.locks")
+
+ROLE = b"\0role:"  # keeps roles separate from the names of locks
+SEMAPHORE = b"\0semaphore:"  # begins the names of a semaphore's locks; see `admission`
+CERTAIN = 7 / 9  # the share of the TTL that is certain when two clocks are each off by an eighth
+RENEWALS = 6  # the number of renewals within the certain part of the TTL
+MAX_NAME = 1000
+GRACE_S = 1.0  # for the group's answer, after the wait for another holder has ended
+OVERDUE_S = 0.25  # the part of `GRACE_S` for the leader to end a long wait by itself
+ASKS_AGAIN = b"\n"  # ends the note of a client that understands `DISMISSED`; see `_store/locks.pxd`
+DISMISSED = b"\x80\0"
+STEP_S = 0.25  # between two readings of the clock, because timeouts ignore a suspend
+
+# Requests with their time limits. Each is answered by the group's answer, or by the error of sending it.
+Steps: TypeAlias = "Generator[tuple[bytes, float | None], bytes | TenureError, None]"
+
+
+def described(name: bytes) -> tuple[Literal["lock", "role", "semaphore"], bytes]:
+    """Split a stored name into the kind of lock and the name that the user gave it."""
+    if name.startswith(SEMAPHORE):
+        return "semaphore", name.removeprefix(SEMAPHORE).rpartition(b"\0")[0]
+    return "role" if name.startswith(ROLE) else "lock", name.removeprefix(ROLE)
+
+
+def is_listed(name: bytes) -> bool:
+    """Whether operators see the lock with this stored name. tenure's own locks and semaphores' queues are hidden."""
+    if name.startswith(SEMAPHORE):
+        return not name.endswith(b"\0")
+    return name.startswith(ROLE) or not name.startswith(b"\0")
+
+
+class Terms:
+    """The validated arguments of a lock, and the renewal times that follow from its TTL.
+
+    Attributes:
+        notifier: wakes waiting threads and tasks when an acquisition with these terms is lost or has ended.
+        certain_s: how long the lock is certainly held after a successful request was sent.
+        pause_s: the time between two renewals.
+    """
+
+    __slots__ = ("backend", "certain_s", "name", "notifier", "pause_s", "releases_on_death", "ttl_ms")
+
+    def __init__(self, backend: Backend, name: bytes, ttl: Duration, *, release_on_death: bool = False) -> None:
+        if not isinstance(release_on_death, bool):
+            raise refuse("release_on_death", f"expected True or False, not {release_on_death!r}")
+        if len(name) > MAX_NAME:
+            kind, limit = ("role", MAX_NAME - len(ROLE)) if name.startswith(ROLE) else ("lock", MAX_NAME)
+            raise InvalidArgument(f"name: a {kind}'s name has at most {limit} bytes", field="name")
+        self.backend = backend
+        self.name = name
+        self.ttl_ms = bounded_ms("ttl", duration_ms("ttl", ttl))
+        self.certain_s = self.ttl_ms / 1000 * CERTAIN
+        self.pause_s = self.certain_s / RENEWALS
+        self.releases_on_death = release_on_death
+        self.notifier = Notifier()
+
+    def __str__(self) -> str:
+        kind, name = described(self.name)
+        return f"the {kind} {name.decode(errors='replace')!r}"
+
+    @property
+    def is_of_semaphore(self) -> bool:
+        """Whether the lock is a semaphore's permit or queue."""
+        return self.name.startswith(SEMAPHORE)
+
+    @property
+    def family(self) -> bytes:
+        """The part of the name that all locks of a semaphore share. For another lock, the whole name."""
+        return self.name.rpartition(b"\0")[0] if self.is_of_semaphore else self.name
+
+    def held(self) -> LockHeld:
+        """Return the `LockHeld` error for a caller that did not get the lock."""
+        cause = f"{self} is full" if self.is_of_semaphore else f"another client has {self}"
+        return LockHeld(f"{cause}: try again later, or pass a longer `timeout`")
+
+
+class Acquisition:
+    """One attempt to hold a lock. The caller acquires and releases the lock, and the background thread renews it.
+
+    Attributes:
+        block: the code that holds the lock or waits for it.
+        token: the fencing token, higher than that of every earlier holder.
+        until: the instant until which the lock is certainly held; 0 before it is granted and after `end`.
+        expires_at: when the lock's TTL ends, as far as this process knows; 0 before it is granted.
+        renew_at: when the next renewal is due.
+        may_be_held: whether the group may list this acquisition as the holder or as a waiter.
+        is_unwanted: whether the store is closing.
+        was_warned: whether a warning was logged that the holder waits for its own lock.
+        successor: the next acquisition of the same lock object, under the key None, so that `setdefault` sets it
+            atomically.
+        on_forgotten: any thread calls it with the acquisition, once the lock has been released or left to expire.
+    """
+
+    def __init__(self, terms: Terms, block: Block) -> None:
+        self.terms = terms
+        self.block = block
+        self.here = this_process().here
+        self.holder = secrets.randbits(64)
+        self.token = 0
+        self.until = self.expires_at = 0.0
+        self.renew_at = math.inf
+        self.may_be_held = True
+        self.is_unwanted = False
+        self.was_warned = False
+        self.successor: dict[None, Acquisition] = {}
+        self.on_forgotten: Callable[[Acquisition], object] | None = None
+        self._asked_on = self._until_on = math.inf  # by the wall clock, where that counts
+        self._lost = False
+        self._unreported = {None: True}
+
+    def request(self, kind: int, wait_ms: int = 0, note: bytes = b"") -> bytes:
+        """Build the request to acquire (`locks.TAKE`), renew (`KEEP`) or release (`GIVE_BACK`) the lock."""
+        return locks.encode(kind, self.terms.name, self.holder, self.terms.ttl_ms, wait_ms, note)
+
+    def last_request(self) -> bytes:
+        """Build the request that cancels this acquisition's earlier requests, which may still be in flight.
+
+        Once it is answered, no earlier request can take the lock. It may itself take the lock, with a TTL of 1 ms.
+        """
+        return as_repetition(locks.encode(locks.TAKE, self.terms.name, self.holder, 1, 0, own_note()))
+
+    def release_on_death(self, *, is_wanted: bool) -> None:
+        """Register with the backend the request that releases the lock if this process dies, or withdraw it.
+
+        Does nothing unless the lock was made with `release_on_death`.
+        """
+        if self.terms.releases_on_death:
+            warns = is_listed(self.terms.name)  # no user has asked for it on a semaphore's queue
+            self.terms.backend.release_on_death(self.request(locks.GIVE_BACK), is_wanted=is_wanted, warns=warns)
+
+    # ---------------------------------------------------------------------------------------------------------- taking
+
+    def take(self, deadline: float) -> None:
+        """Acquire the lock, or raise `LockHeld` if another client still has it at `deadline`."""
+        steps, send = self._steps(deadline), self.terms.backend.send
+        step: tuple[bytes, float | None] | None = next(steps)
+        while step is not None:
+            try:
+                answer: bytes | TenureError = send(*step)
+            except TenureError as error:
+                answer = error
+            step = next_step(steps, answer)
+
+    async def take_async(self, deadline: float) -> None:
+        """The asyncio form of `take`."""
+        steps, send = self._steps(deadline), self.terms.backend.send_async
+        step: tuple[bytes, float | None] | None = next(steps)
+        while step is not None:
+            try:
+                answer: bytes | TenureError = await send(*step)
+            except TenureError as error:
+                answer = error
+            step = next_step(steps, answer)
+
+    def _steps(self, deadline: float) -> Steps:
+        note, is_in_doubt, ends_at = own_note() + ASKS_AGAIN, False, max(deadline, now_s()) + GRACE_S
+        granted_to, granted, asked_on = -1, 0.0, 0.0
+        has_waited_in_vain = False
+        self.release_on_death(is_wanted=True)
+        while True:
+            asked = self.ask()
+            left_s = max(0.0, deadline - asked)  # the leader decides when the wait times out
+            wait_ms = locks.FOR_EVER_MS if left_s * 1000 >= locks.FOR_EVER_MS else math.ceil(left_s * 1000)
+            is_long = left_s > 2 * OVERDUE_S
+            answer = yield self.request(locks.TAKE, wait_ms, note), left_s + OVERDUE_S if is_long else ends_at - asked
+            if isinstance(answer, TenureError):
+                is_in_doubt |= isinstance(answer, OutcomeUnknown | Closed)
+                if note and (refuses_notes(answer) or refuses_notes(answer.__cause__)):
+                    note = b""
+                    continue
+                # A new leader or holder has begun the wait anew, unless this is an outage. A release shows which.
+                if is_long and isinstance(answer, Timeout | OutcomeUnknown) and now_s() >= deadline:
+                    released = yield self.request(locks.GIVE_BACK), ends_at - now_s()
+                    if isinstance(released, bytes):
+                        has_waited_in_vain = not locks.decode(released)
+                        self._change_holder()
+                        continue
+                self.may_be_held = is_in_doubt
+                if has_waited_in_vain and isinstance(answer, Timeout | OutcomeUnknown):  # the group is only slow
+                    raise self.terms.held() from answer
+                raise answer
+            if answer == DISMISSED:
+                self._change_holder()
+                continue
+            if not self._note(answer):
+                self.may_be_held = False
+                raise self.terms.held()
+            if granted_to != self.holder:  # a second answer may be the kept first one, which has renewed nothing
+                if now_s() < asked + self.terms.pause_s:
+                    break
+                granted_to, granted, asked_on = self.holder, asked, self._asked_on
+            is_in_doubt = True
+            asked = self.ask()  # the grant time is unknown, so only a renewal shows how long it is held
+            answer = yield self.request(locks.KEEP), min(ends_at - asked, max(GRACE_S, self.terms.certain_s))
+            if isinstance(answer, TenureError):
+                if not answer.retryable and not isinstance(answer, OutcomeUnknown):
+                    raise answer
+                if now_s() < deadline:
+                    continue  # the same holder renews the lock if it still has it, and waits otherwise
+                if now_s() + self.terms.pause_s >= granted + self.terms.certain_s:
+                    raise answer
+                asked, self._asked_on = granted, asked_on  # the caller's time is up, and the grant still holds
+                break
+            if self._note(answer):
+                break
+            self._change_holder()
+        self.hold(asked)
+
+    def _change_holder(self) -> None:
+        """Choose a new holder id for the next request, since the leader may replay its answer to the former id."""
+        self.release_on_death(is_wanted=False)
+        self.holder = secrets.randbits(64)
+        if self.is_unwanted:  # afterwards, since closing may have released the former one
+            self.may_be_held = False
+            raise self.terms.held()
+        self.release_on_death(is_wanted=True)
+
+    def _note(self, answer: bytes) -> bool:
+        token = locks.decode(answer)
+        self.token = token or self.token
+        return token != 0
+
+    def ask(self) -> float:
+        """Record that a request to acquire or renew the lock is about to be sent. Returns the instant, for `hold`."""
+        if self.terms.backend.traits.counts_wall_clock:
+            self._asked_on = time.time()
+        return now_s()
+
+    def hold(self, asked: float) -> None:
+        """Record that the group has granted or renewed the lock, for a request that was sent at the instant `asked`."""
+        self._until_on = self._asked_on + self.terms.certain_s
+        self.until = asked + self.terms.certain_s
+        self.expires_at = asked + self.terms.ttl_ms / 1000
+        self.renew_at = asked + self.terms.pause_s
+
+    # -------------------------------------------------------------------------------------------------- losing, ending
+
+    def is_lost(self) -> bool:
+        """Whether another client may hold the lock by now. Once true, it stays true."""
+        if not self._lost and self.until and (not self.here[0] or self._is_late()):
+            self._lost = True
+        return self._lost
+
+    def _is_late(self) -> bool:
+        return self.until <= now_s() or (self._until_on != math.inf and self._until_on <= time.time())
+
+    def is_over(self) -> bool:
+        """Whether the acquisition's block has ended, or belongs to the parent of this forked process."""
+        return not self.here[0] or not self.block.is_open()
+
+    def lose(self, cause: str | None) -> None:
+        """Mark the lock as lost, and wake its holder. The first call also logs and reports `cause`, if there is one."""
+        self._lost = True
+        self.terms.notifier.notify()
+        if self._unreported.pop(None, False) and cause is not None:
+            count(activity_of(self.terms.backend).locks_lost)
+            message = f"{self.terms} was lost while its block ran, so another client may have held it: {cause}"
+            problems.log(logger, logging.WARNING, "%s", message)
+            problems.report(self.terms.backend, "lock_lost", self.terms.family, message, lasting=False)
+
+    def lose_if_late(self) -> bool:
+        """Mark the lock as lost if no renewal was confirmed in time. Returns whether the lock is lost."""
+        if self._lost or (self.until and self._is_late()):
+            self.lose("no renewal was confirmed in time. The group was out of reach, or this process did not run")
+        return self._lost
+
+    def end(self) -> None:
+        """Record that the acquisition's block has ended, so that renewals stop. This sends no release."""
+        self.lose_if_late()
+        self.until = 0.0
+        self.terms.notifier.notify()
+
+    @property
+    def leave_s(self) -> float:
+        """The timeout for the request that releases the lock: a third of the TTL."""
+        return self.terms.ttl_ms / 3000
+
+
+def next_step(steps: Steps, answer: bytes | TenureError) -> tuple[bytes, float | None] | None:
+    try:
+        return steps.send(answer)
+    except StopIteration:
+        return None
+    finally:
+        del answer  # an error would refer to itself through this frame
+
+
+def refuses_notes(error: BaseException | None) -> bool:
+    """Whether the error may come from a leader of the old release 3757888, which refuses requests with a note."""
+    return isinstance(error, InvalidArgument) or type(error) is Refused
+
+
+class Loss(Flag):
+    """An event that is set once the lock may be lost. It checks the clock, so a paused process notices at once.
+
+    Attributes:
+        acquisition: None until the lock is first taken.
+    """
+
+    def __init__(self, terms: Terms, acquisition: Acquisition | None) -> None:
+        super().__init__()
+        self._notifier = terms.notifier
+        self.acquisition = acquisition
+
+    def is_set(self) -> bool:
+        """Whether another client may hold the lock by now."""
+        return self._is_set or (self.acquisition is not None and self.acquisition.is_lost())
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Wait until the lock may be lost."""
+        deadline = math.inf if timeout is None else now_s() + timeout
+        while not self._notifier.wait_for(self.is_set, min(deadline - now_s(), step_s(self.acquisition))):
+            if now_s() >= deadline:
+                return False
+        return True
+
+
+class AsyncLoss(asyncio.Event):
+    """An `asyncio.Event` that is set once the lock may be lost. Like `Loss`, but any event loop may wait for it."""
+
+    def __init__(self, terms: Terms, acquisition: Acquisition | None) -> None:
+        super().__init__()
+        self._notifier = terms.notifier
+        self.acquisition = acquisition
+
+    def is_set(self) -> bool:
+        """Whether another client may hold the lock by now."""
+        return super().is_set() or (self.acquisition is not None and self.acquisition.is_lost())
+
+    def set(self) -> None:
+        """Set the event, and wake its waiters on all event loops."""
+        super().set()
+        self._notifier.notify()
+
+    async def wait(self) -> Literal[True]:
+        """Wait until the lock may be lost."""
+        while not await self._notifier.wait_for_async(self.is_set, step_s(self.acquisition)):
+            pass
+        return True
+
+
+def step_s(acquisition: Acquisition | None) -> float:
+    left_s = 0.0 if acquisition is None else acquisition.until - now_s()
+    return min(left_s, STEP_S) if left_s > 0 else STEP_S

@@ -1,0 +1,387 @@
+"""`Waitlist`: the callers of one process that wait for a semaphore, and the tasks that admit them.
+
+Waiters take no permit and send no request. The background thread, which runs tenure's own tasks, does both for them.
+Waiters that arrive together form a *party*. A party waits for the semaphore's *queue*, a lock, with one request. So the
+leader keeps the order of arrival across processes, also beside release 39ca597c, where each caller waits for that lock.
+
+A party's *turn* is its acquisition of the queue. During the turn, the party polls for vacancies, takes a permit for
+each vacancy at once, and renews the turn. A release in this process wakes it. The party releases the queue before its
+last waiter returns, so that the same caller does not find the queue taken.
+
+None of this decides who may enter: `admission` has that rule, and the terms.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import copy
+import math
+from collections import OrderedDict, deque
+from functools import partial
+from itertools import islice, takewhile
+from typing import TYPE_CHECKING, TypeAlias
+from weakref import WeakValueDictionary
+
+from tenure._api.codec import locks
+from tenure._api.holders import holders_command
+from tenure._api.locks import acquisitions
+from tenure._api.locks.acquisitions import Acquisition, Terms
+from tenure._api.locks.admission import Attempt, Listing
+from tenure._api.locks.blocks import Entry
+from tenure._api.locks.faces import give_back_async
+from tenure._api.locks.renewals import renewals
+from tenure._api.locks.waiters import discard
+from tenure._process.background import background
+from tenure._process.clock import now_s
+from tenure._process.forks import PerProcess
+from tenure._process.waiting import Notifier
+from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
+
+if TYPE_CHECKING:
+    from tenure._api.backend import Backend
+    from tenure._api.locks.waiters import Waiter
+
+__all__ = ["Waitlist", "waitlist_of"]
+
+QUEUE_TTL_S = 3.0  # at most; for this long, a first waiter that has died or hangs delays the others
+FIRST_POLL_S, MAX_POLL_S, POLL_GROWTH = 0.002, 0.05, 1.5
+# A turn costs several round trips. So after a party, the next one gathers for a while: this long for each party that
+# the process has in the queue, and at most that long.
+GATHER_S, MAX_GATHER_S = 0.002, 0.02
+TRYING_S = 0.25  # the longest that arrivals wait for earlier callers that make an attempt by themselves
+MAX_DOUBLINGS = 6
+MAX_AT_ONCE = 128  # permits in one attempt, which must end well within their TTL
+CLOSED = "the store is closed"
+
+Outcomes: TypeAlias = "dict[Waiter, Acquisition | Exception]"
+
+
+class Party:
+    """Waiters that share a position in the queue, in order of arrival. `task` exists once they wait there."""
+
+    def __init__(self) -> None:
+        self.waiters: OrderedDict[Waiter, None] = OrderedDict()
+        self.task: asyncio.Task[None] | None = None
+
+    @property
+    def first(self) -> Waiter:
+        return next(iter(self.waiters))
+
+    def next_for(self, held: int) -> list[Waiter]:
+        """Return the first waiters that fit beside `held` permits, as far as they have the same size."""
+        size = self.first.size
+        alike = takewhile(lambda one: one.size == size, self.waiters)
+        return list(islice(alike, max(0, min(size - held, MAX_AT_ONCE))))
+
+
+class Waitlist:
+    """Get it from `waitlist_of`. Callers change the attributes, and all other state belongs to the background thread.
+
+    Attributes:
+        trying: the callers that make an attempt by themselves.
+        waiting: the callers that have joined, and have not returned yet.
+        waiting_tasks: those of them that are asyncio tasks.
+    """
+
+    def __init__(self) -> None:
+        self.trying: dict[Waiter, None] = {}
+        self.waiting: dict[Waiter, None] = {}
+        self.waiting_tasks: dict[Waiter, None] = {}
+        self._notifier = Notifier()  # of the end of a caller's own attempt, and of releases
+        self._released: deque[int] = deque()  # tokens
+        self._arrived = Party()
+        self._queued: set[Party] = set()
+        self._party_of: dict[Waiter, Party] = {}
+        self._in_queue: set[Waiter] = set()  # the waiters for which no listing or attempt is pending
+        self._timers: dict[Waiter, asyncio.TimerHandle] = {}
+        self._is_receiving = False
+        self._gathers_until = self._answered_at = 0.0
+
+    # ------------------------------------------------------------------------------------------------------ any thread
+
+    def join(self, waiter: Waiter) -> None:
+        """Have the background thread answer `waiter`."""
+        self.waiting[waiter] = None
+        if waiter.block.caller.task is not None:
+            self.waiting_tasks[waiter] = None
+        background().post(self._arrive, waiter)
+
+    def forget(self, waiter: Waiter) -> None:
+        """Record that a caller returns."""
+        self.waiting.pop(waiter, None)
+        self.waiting_tasks.pop(waiter, None)
+        self._end_trying(waiter)
+
+    def withdraw(self, waiter: Waiter) -> None:
+        """Take an interrupted caller off the waitlist."""
+        waiter.leave()
+        if waiter in self.waiting:
+            background().post(self._dismiss, waiter)
+        self.forget(waiter)
+
+    def note_release(self, permit: Acquisition) -> None:
+        """Report a vacancy to the party that has the turn."""
+        if self._queued:
+            self._released.append(permit.token)
+            self._notifier.notify()
+
+    def _end_trying(self, waiter: Waiter) -> None:
+        if self.trying.pop(waiter, True) is None:
+            self._notifier.notify()
+
+    # --------------------------------------------------------------------------------------------------------- arrival
+
+    def _arrive(self, waiter: Waiter) -> None:
+        self._arrived.waiters[waiter] = None
+        self._party_of[waiter] = self._arrived
+        self._end_trying(waiter)
+        if waiter.deadline != math.inf:
+            self._check_at(waiter.deadline, waiter)
+        if not self._is_receiving:
+            self._is_receiving = True
+            background().spawn(self._receive())
+
+    async def _receive(self) -> None:
+        """Form parties of the arrivals. Admit a party at once if no caller waits, and otherwise queue it."""
+        try:
+            while self._arrived.waiters:
+                party = await self._gather()
+                if not self._queued:
+                    await self._admit_at_once(party)
+                self._note_waiting(list(party.waiters))
+                if party.waiters:
+                    self._queued.add(party)
+                    self._gathers_until = now_s() + min(GATHER_S * len(self._queued), MAX_GATHER_S)
+                    party.task = background().spawn(self._queue(party))
+                    party.task.add_done_callback(partial(self._unqueue, party))
+        finally:
+            self._is_receiving = False
+
+    def _unqueue(self, party: Party, _: object) -> None:
+        self._queued.discard(party)
+
+    async def _gather(self) -> Party:
+        """Return the arrivals as a party. Callers that still try by themselves came first, and join it if they fail."""
+        if not await self._notifier.wait_for_async(lambda: not self.trying, TRYING_S):
+            self.trying.clear()
+        if self._queued:
+            await asyncio.sleep(self._gathers_until - now_s())
+        party, self._arrived = self._arrived, Party()
+        party.waiters = OrderedDict.fromkeys(sorted(party.waiters, key=lambda one: one.number))
+        return party
+
+    async def _admit_at_once(self, party: Party) -> None:
+        """Fill the vacancies of one listing. Later vacancies may belong to callers of other processes."""
+        seen = None
+        while party.waiters and seen is None:
+            seen = await self._look(party)
+        if seen is None or seen.has_waiters:
+            return
+        held = len(seen.permits)
+        while party.waiters:
+            if chosen := party.next_for(held):
+                held += len(chosen)
+                outcomes, _ = await self._attempt(chosen)
+                self._answer(outcomes)
+                if len(outcomes) < len(chosen):
+                    return
+            elif party.first.deadline <= now_s():
+                self._answer({party.first: party.first.terms.held()})
+            else:
+                return
+
+    # ------------------------------------------------------------------------------------------------------- the queue
+
+    async def _queue(self, party: Party) -> None:
+        while party.waiters:
+            first = party.first
+            ttl_s = min(first.terms.ttl_ms / 1000, QUEUE_TTL_S)
+            terms = Terms(first.terms.backend, first.terms.name, ttl_s, release_on_death=True)
+            turn = Acquisition(terms, first.block.copy_for(Entry()))
+            last: Outcomes = {}
+            try:
+                renewals().add(turn)
+                await turn.take_async(math.inf)
+                turn.until = 0.0  # so `Renewals` neither renews it nor reports its loss
+                last = await self._admit_in_turn(party, turn)
+            except asyncio.CancelledError:  # its last waiter has left
+                await leave_queue(turn)
+                raise
+            except Exception as error:  # noqa: BLE001 - the callers raise it
+                self._answer(dict.fromkeys(party.waiters, Closed(CLOSED) if turn.is_unwanted else error))
+            await leave_queue(turn)
+            if not party.waiters:
+                self._queued.discard(party)
+            self._answer(last)
+
+    async def _admit_in_turn(self, party: Party, turn: Acquisition) -> Outcomes:
+        """Admit waiters until none is left or the turn is lost. Returns the last outcomes, for after the release."""
+        pause_s, seen = FIRST_POLL_S, None
+        while party.waiters and await keep_turn(turn):
+            if seen is None:
+                self._released.clear()
+                seen = await self._look(party)
+                continue
+            released = {self._released.popleft() for _ in range(len(self._released))}
+            seen = seen._replace(permits=[one for one in seen.permits if one.token not in released])
+            if chosen := party.next_for(len(seen.permits)):
+                outcomes, seen = await self._attempt(chosen)
+                if not party.waiters:
+                    return outcomes
+                self._answer(outcomes)
+                if len(outcomes) == len(chosen):
+                    pause_s = FIRST_POLL_S
+                    continue
+                self._note_waiting([one for one in chosen if one in party.waiters])
+                self._released.clear()  # the surplus permits are no vacancies
+                seen = None
+            if not await self._notifier.wait_for_async(lambda: self._released, min(pause_s, turn.terms.pause_s)):
+                pause_s, seen = min(pause_s * POLL_GROWTH, MAX_POLL_S), None
+        return {}
+
+    # -------------------------------------------------------------------------------------------------------- requests
+
+    async def _look(self, party: Party) -> Listing | None:
+        """List the semaphore. Returns None after an error, which the party's first waiter gets."""
+        attempt = Attempt([first := party.first], self.note_release)
+        try:
+            seen = await attempt.run_async(attempt.look())
+        except Exception as error:  # noqa: BLE001 - the caller raises it
+            self._answer({first: error})
+            return None
+        self._answered_at = now_s()
+        return seen
+
+    async def _attempt(self, chosen: list[Waiter]) -> tuple[Outcomes, Listing | None]:
+        """Take permits. The waiters that get a permit or an error leave their party. The others stay in it."""
+        self._in_queue.difference_update(chosen)
+        attempt, seen = Attempt(chosen, self.note_release), None
+        outcomes: Outcomes
+        try:
+            seen = await attempt.run_async(attempt.take())
+            outcomes, self._answered_at = dict(attempt.permits), now_s()
+        except Exception as error:  # noqa: BLE001 - the callers raise it
+            outcomes = dict.fromkeys(chosen, error)
+        for waiter in outcomes:
+            self._remove(waiter)
+        return outcomes, seen
+
+    # --------------------------------------------------------------------------------------------------------- answers
+
+    def _answer(self, outcomes: Outcomes) -> None:
+        for waiter, outcome in outcomes.items():
+            self._remove(waiter)
+            waiter.answer(own_copy(outcome) if isinstance(outcome, TenureError) and len(outcomes) > 1 else outcome)
+        if admitted := [waiter for waiter, outcome in outcomes.items() if isinstance(outcome, Acquisition)]:
+            # The limit doubles with each restart. Otherwise the tasks of a slow event loop would never enter.
+            limit_s = QUEUE_TTL_S * 2 ** min(max(one.restarts for one in admitted), MAX_DOUBLINGS)
+            asyncio.get_running_loop().call_later(limit_s, self._pass_over, admitted)
+
+    def _pass_over(self, admitted: list[Waiter]) -> None:
+        """Release the permits that hanging callers have not collected. All waiters of their threads begin again."""
+        threads = set()
+        for waiter in admitted:
+            if isinstance(permit := waiter.collect(), Acquisition):
+                discard(permit)
+                threads.add(waiter.block.caller.thread)
+        for waiter in [one for one in self._party_of if one.block.caller.thread in threads] if threads else ():
+            self._dismiss(waiter)
+            waiter.answer(None)
+
+    def _remove(self, waiter: Waiter) -> Party | None:
+        self._in_queue.discard(waiter)
+        if (timer := self._timers.pop(waiter, None)) is not None:
+            timer.cancel()
+        if (party := self._party_of.pop(waiter, None)) is not None:
+            del party.waiters[waiter]
+        return party
+
+    def _dismiss(self, waiter: Waiter) -> asyncio.Task[None] | None:
+        """Remove a waiter without an answer. If it was its party's last, returns the task that leaves the queue."""
+        party = self._remove(waiter)
+        if party is None or party.waiters or party.task is None:
+            return None
+        party.task.cancel()
+        return party.task
+
+    # ------------------------------------------------------------------------------------------------------- deadlines
+
+    def _note_waiting(self, waiters: list[Waiter]) -> None:
+        self._in_queue.update(waiters)
+        now = now_s()
+        for waiter in waiters:
+            if waiter.deadline <= now:
+                self._check_deadline(waiter)
+
+    def _check_at(self, instant: float, waiter: Waiter) -> None:
+        self._timers[waiter] = asyncio.get_running_loop().call_later(instant - now_s(), self._check_deadline, waiter)
+
+    def _check_deadline(self, waiter: Waiter) -> None:
+        """End an overdue wait. A waiter whose attempt is pending gets its result, as long as the group answers."""
+        if waiter in self._in_queue:
+            background().spawn(time_out(waiter, self._dismiss(waiter)))
+        elif (ends_at := max(waiter.deadline, self._answered_at) + acquisitions.GRACE_S) > now_s():
+            self._check_at(ends_at, waiter)
+        else:
+            self._dismiss(waiter)
+            waiter.answer(Timeout(f"the group has not answered in time, so no permit of {waiter.terms} is held"))
+
+
+async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
+    """Answer with `LockHeld`, unless a query shows that an outage is the cause. `leaving` releases the queue."""
+    terms, ends_at = waiter.terms, now_s() + acquisitions.GRACE_S
+    error: Exception = terms.held()
+    try:
+        await terms.backend.query_async(holders_command(terms.name, terms.name + b"\0"), acquisitions.GRACE_S)
+    except Exception as failure:  # noqa: BLE001 - the caller raises it
+        error = failure
+    if leaving is not None:
+        await asyncio.wait([leaving], timeout=max(0.0, ends_at - now_s()))
+    waiter.answer(error)
+
+
+async def keep_turn(turn: Acquisition) -> bool:
+    """Renew the queue lock if that is due. Returns False if it is lost. Raises `Closed` once closing has begun."""
+    if turn.is_unwanted:
+        raise Closed(CLOSED)
+    if now_s() >= turn.renew_at:
+        turn.renew_at = now_s() + turn.terms.pause_s
+        with contextlib.suppress(Timeout, OutcomeUnknown):  # the next listing waits for the group
+            return bool(
+                locks.decode(await turn.terms.backend.send_async(turn.request(locks.KEEP), acquisitions.GRACE_S))
+            )
+    return True
+
+
+async def leave_queue(turn: Acquisition) -> None:
+    """Release the queue lock, or withdraw the request for it."""
+    try:
+        if turn.may_be_held and not turn.is_unwanted:
+            if turn.expires_at:
+                turn.block.entries.clear()
+                await give_back_async(turn)
+                return
+            with contextlib.suppress(TenureError, OSError):
+                await turn.terms.backend.send_async(turn.request(locks.GIVE_BACK), turn.leave_s)
+    finally:
+        discard(turn)  # a request that is still on its way needs later releases
+
+
+def own_copy(error: TenureError) -> TenureError:
+    """Copy an error for one of several callers, since raising it adds to its traceback."""
+    copied = copy.copy(error)
+    copied.__cause__ = error.__cause__
+    return copied
+
+
+all_waitlists: PerProcess[WeakValueDictionary[tuple[Backend, bytes], Waitlist]] = PerProcess(WeakValueDictionary)
+
+
+def waitlist_of(terms: Terms) -> Waitlist:
+    """Return this process's waitlist for a semaphore. It exists while it has callers, tasks or permits.
+
+    Threads that race here may get a waitlist each, which only costs requests.
+    """
+    waitlists, key = all_waitlists.get(), (terms.backend, terms.name)
+    return waitlists.get(key) or waitlists.setdefault(key, Waitlist())

@@ -1,0 +1,430 @@
+"""`set`, `delete`, `increment` and the like: the part of `KeyValue` and `AsyncKeyValue` that writes.
+
+A write is a request that the leader evaluates, including any condition on the key. So two callers never race between a
+check and a write. `commands` builds the requests.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Any, TypeVar, overload
+
+from tenure._api import commands, spans
+from tenure._api.commands import REQUIRED, as_int, deadline_of, key_list, left_of, or_default, outcome
+from tenure._api.settings import own_writes
+from tenure.config import as_seconds
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterable
+
+    from tenure._api.commands import Key, Milliseconds, Pairs
+    from tenure._api.groups import Groups
+    from tenure.config import Duration
+
+__all__ = ["AsyncWriteCalls", "WriteCalls"]
+
+T = TypeVar("T")
+
+
+class WriteCalls:
+    """Provides the writes to `KeyValue`."""
+
+    _groups: Groups
+    ttl: Callable[..., float | None]  # from `LeaseReads`
+
+    def set(
+        self,
+        key: Key,
+        value: bytes,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
+    ) -> None:
+        """Set the value of `key`. Without `ex` or `px` the key never expires, even if it had a TTL before.
+
+        Args:
+            key: text or bytes.
+            value: bytes; encode text first.
+            ex: the TTL in seconds.
+            px: the TTL in whole milliseconds, instead of `ex`.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
+        self._write((key,), commands.set(key, value, ex, px), timeout)
+
+    def set_many(self, pairs: Pairs, *, timeout: Duration | None = None) -> None:
+        """Set the values of several keys atomically: no reader sees some without the others.
+
+        The keys never expire, even if they had a TTL before.
+
+        Args:
+            pairs: a mapping from keys (text or bytes) to values (bytes).
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
+        if pairs:
+            self._write(pairs, commands.set_many(pairs), timeout)
+
+    def set_if_absent(
+        self,
+        key: Key,
+        value: bytes,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set the value of `key` only if the key does not exist. Of several concurrent callers, only one succeeds.
+
+        Args:
+            key: text or bytes.
+            value: bytes; encode text first.
+            ex: the TTL in seconds.
+            px: the TTL in whole milliseconds, instead of `ex`.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Whether the value was set.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
+        return bool(self._write((key,), commands.set_if_absent(key, value, ex, px), timeout))
+
+    def delete(self, *keys: Key, timeout: Duration | None = None) -> int:
+        """Delete keys. A missing key is no error.
+
+        Args:
+            *keys: the keys, each text or bytes.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            How many of the keys existed.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
+        deadline = deadline_of(timeout)
+        parts = self._groups.split(key_list(keys))
+        return sum(as_int(self._write(part, commands.delete(part), left_of(deadline))) for part in parts)
+
+    @overload
+    def pop(self, key: Key, *, timeout: Duration | None = None) -> bytes: ...
+    @overload
+    def pop(self, key: Key, default: T, *, timeout: Duration | None = None) -> bytes | T: ...
+    def pop(self, key: Key, default: object = REQUIRED, *, timeout: Duration | None = None) -> object:
+        """Delete `key` and return its value. Of several concurrent callers, only one gets the value.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            KeyError: the key does not exist, and no `default` was given.
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
+        return or_default(key, self._write((key,), commands.pop(key), timeout), default)
+
+    def increment(
+        self, key: Key, delta: int = 1, *, ex: Duration | None = None, timeout: Duration | None = None
+    ) -> int:
+        """Add `delta` to the integer at `key` atomically, and return the sum. A missing key counts as 0.
+
+        Args:
+            key: text or bytes. Its value is stored as decimal digits, such as `b"42"`.
+            delta: the integer to add, which may be negative.
+            ex: a TTL in seconds, which the same write sets unless the key has a TTL already.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            InvalidArgument: the value is not an integer, or the sum needs more than 64 bits; nothing was changed.
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
+        if ex is not None and ex != math.inf:
+            return commands.counted(self._write((key,), commands.increment_with_ttl(key, delta, ex), timeout)[0])[0]
+        return as_int(self._write((key,), commands.increment(key, delta), timeout))
+
+    def append(self, key: Key, value: bytes, *, timeout: Duration | None = None) -> int:
+        """Append bytes to the value of `key` atomically. A missing key is created; an existing one keeps its TTL.
+
+        Args:
+            key: text or bytes.
+            value: bytes; encode text first.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            The new length of the value in bytes.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
+        return as_int(self._write((key,), commands.append(key, value), timeout))
+
+    def compare_and_set(
+        self,
+        key: Key,
+        expected: bytes | None,
+        value: bytes,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set the value of `key` only if its current value is `expected`, atomically.
+
+        As with `set`, a key that is written without `ex` or `px` loses its TTL.
+
+        Args:
+            key: text or bytes.
+            expected: the bytes that the key must have; None: the key must not exist.
+            value: the new value, as bytes.
+            ex: the TTL in seconds.
+            px: the TTL in whole milliseconds, instead of `ex`.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Whether the value was set.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
+        return bool(self._write((key,), commands.compare_and_set(key, expected, value, ex, px), timeout))
+
+    def expire(
+        self,
+        key: Key,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        nx: bool = False,
+        xx: bool = False,
+        gt: bool = False,
+        lt: bool = False,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set the TTL of an existing key, counted from now.
+
+        For `gt` and `lt`, a key without a TTL counts as expiring last.
+
+        Args:
+            key: text or bytes.
+            ex: the TTL in seconds, above 0. `math.inf` removes the TTL.
+            px: the TTL in whole milliseconds, instead of `ex`.
+            nx: only if the key has no TTL.
+            xx: only if the key has a TTL.
+            gt: only if the key then expires later than before.
+            lt: only if the key then expires earlier than before.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Whether the TTL was set. False if the key does not exist, or a condition does not hold.
+
+        Raises:
+            InvalidArgument: not exactly one of `ex` and `px` was given, or the conditions contradict each other.
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
+        """
+        command = commands.expire(key, ex, px, nx=nx, xx=xx, gt=gt, lt=lt)
+        if command is not None:
+            return bool(self._write((key,), command, timeout))
+        deadline = deadline_of(timeout)
+        while not lt:
+            if not nx and self.persist(key, timeout=left_of(deadline)):
+                return True
+            left_s = None if xx or gt else self.ttl(key, timeout=left_of(deadline))
+            if nx or left_s in {None, math.inf}:  # otherwise another client has just set a TTL
+                return left_s == math.inf
+        return False
+
+    def persist(self, key: Key, *, timeout: Duration | None = None) -> bool:
+        """Remove the TTL of `key`, so that the key never expires.
+
+        Args:
+            key: text or bytes.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Whether the key existed and had a TTL.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
+        return bool(self._write((key,), commands.persist(key), timeout))
+
+    def _write(self, keys: Iterable[Key], request: bytes, timeout: Duration | None) -> Any:
+        """Send a request that concerns `keys` to their group, and return the decoded answer."""
+        backend = self._groups.sole or self._groups.writer_of(keys)
+        timeout_s = None if timeout is None else as_seconds("timeout", timeout)
+        if not own_writes.followers:
+            return outcome(spans.send(backend, request, timeout_s))
+        deadline = deadline_of(timeout_s)
+        answer = outcome(spans.send(backend, request, timeout_s))
+        own_writes.show(keys, deadline)
+        return answer
+
+
+class AsyncWriteCalls:
+    """Provides the writes to `AsyncKeyValue`."""
+
+    _groups: Groups
+    ttl: Callable[..., Awaitable[float | None]]  # from `AsyncReadCalls`
+
+    async def set(
+        self,
+        key: Key,
+        value: bytes,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
+    ) -> None:
+        """Set the value of `key`. Without `ex` or `px` the key never expires, even if it had a TTL before.
+
+        See `KeyValue.set`.
+        """
+        await self._write((key,), commands.set(key, value, ex, px), timeout)
+
+    async def set_many(self, pairs: Pairs, *, timeout: Duration | None = None) -> None:
+        """Set the values of several keys atomically: no reader sees some without the others.
+
+        See `KeyValue.set_many`.
+        """
+        if pairs:
+            await self._write(pairs, commands.set_many(pairs), timeout)
+
+    async def set_if_absent(
+        self,
+        key: Key,
+        value: bytes,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set the value of `key` only if the key does not exist. Of several concurrent callers, only one succeeds.
+
+        See `KeyValue.set_if_absent`.
+        """
+        return bool(await self._write((key,), commands.set_if_absent(key, value, ex, px), timeout))
+
+    async def delete(self, *keys: Key, timeout: Duration | None = None) -> int:
+        """Delete keys. A missing key is no error. See `KeyValue.delete`."""
+        deadline = deadline_of(timeout)
+        parts = self._groups.split(key_list(keys))
+        return sum([as_int(await self._write(part, commands.delete(part), left_of(deadline))) for part in parts])
+
+    @overload
+    async def pop(self, key: Key, *, timeout: Duration | None = None) -> bytes: ...
+    @overload
+    async def pop(self, key: Key, default: T, *, timeout: Duration | None = None) -> bytes | T: ...
+    async def pop(self, key: Key, default: object = REQUIRED, *, timeout: Duration | None = None) -> object:
+        """Delete `key` and return its value. Of several concurrent callers, only one gets the value.
+
+        See `KeyValue.pop`.
+        """
+        return or_default(key, await self._write((key,), commands.pop(key), timeout), default)
+
+    async def increment(
+        self,
+        key: Key,
+        delta: int = 1,
+        *,
+        ex: Duration | None = None,
+        timeout: Duration | None = None,
+    ) -> int:
+        """Add `delta` to the integer at `key` atomically, and return the sum. A missing key counts as 0.
+
+        See `KeyValue.increment`.
+        """
+        if ex is not None and ex != math.inf:
+            return commands.counted(
+                (await self._write((key,), commands.increment_with_ttl(key, delta, ex), timeout))[0]
+            )[0]
+        return as_int(await self._write((key,), commands.increment(key, delta), timeout))
+
+    async def append(self, key: Key, value: bytes, *, timeout: Duration | None = None) -> int:
+        """Append bytes to the value of `key` atomically. A missing key is created; an existing one keeps its TTL.
+
+        See `KeyValue.append`.
+        """
+        return as_int(await self._write((key,), commands.append(key, value), timeout))
+
+    async def compare_and_set(
+        self,
+        key: Key,
+        expected: bytes | None,
+        value: bytes,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set the value of `key` only if its current value is `expected`, atomically.
+
+        See `KeyValue.compare_and_set`.
+        """
+        return bool(await self._write((key,), commands.compare_and_set(key, expected, value, ex, px), timeout))
+
+    async def expire(
+        self,
+        key: Key,
+        *,
+        ex: Duration | None = None,
+        px: Milliseconds | None = None,
+        nx: bool = False,
+        xx: bool = False,
+        gt: bool = False,
+        lt: bool = False,
+        timeout: Duration | None = None,
+    ) -> bool:
+        """Set the TTL of an existing key, counted from now. See `KeyValue.expire`."""
+        command = commands.expire(key, ex, px, nx=nx, xx=xx, gt=gt, lt=lt)
+        if command is not None:
+            return bool(await self._write((key,), command, timeout))
+        deadline = deadline_of(timeout)
+        while not lt:
+            if not nx and await self.persist(key, timeout=left_of(deadline)):
+                return True
+            left_s = None if xx or gt else await self.ttl(key, timeout=left_of(deadline))
+            if nx or left_s in {None, math.inf}:
+                return left_s == math.inf
+        return False
+
+    async def persist(self, key: Key, *, timeout: Duration | None = None) -> bool:
+        """Remove the TTL of `key`, so that the key never expires. See `KeyValue.persist`."""
+        return bool(await self._write((key,), commands.persist(key), timeout))
+
+    async def _write(self, keys: Iterable[Key], request: bytes, timeout: Duration | None) -> Any:
+        backend = self._groups.sole or self._groups.writer_of(keys)
+        timeout_s = None if timeout is None else as_seconds("timeout", timeout)
+        if not own_writes.followers:
+            return outcome(await spans.send_async(backend, request, timeout_s))
+        deadline = deadline_of(timeout_s)
+        answer = outcome(await spans.send_async(backend, request, timeout_s))
+        await own_writes.show_async(keys, deadline)
+        return answer

@@ -1,0 +1,1 @@
+"""The loop's side of state machines in Python, which may raise or hang."""

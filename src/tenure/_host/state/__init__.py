@@ -1,0 +1,1 @@
+"""A member's structs, and the parts that they contain."""

@@ -1,0 +1,182 @@
+"""Tells a supervising parent which schedules its workers take part in, so that it runs only the others.
+
+A *supervisor* starts workers that import the application anew, and a reload does not renew it. So its copy of a job
+may be old or deleted, and has had no lifespan. The store cannot say which schedules the workers have: it may be out of
+reach, and other services use it too. So each worker sends a datagram to a socket that is named after its parent.
+
+A worker's report is provisional while it starts, since its lifespan may still stop a schedule. The parent needs no
+task: it reads the reports before it decides about a run. Background thread only, unless noted.
+"""
+
+from __future__ import annotations
+
+import _socket
+import asyncio
+import contextlib
+import json
+import os
+import struct
+import sys
+import tempfile
+import weakref
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from tenure._process.background import UnpatchedSocket, background
+from tenure._process.clock import now_s
+from tenure._process.forks import PerProcess, this_process
+from tenure._process.hosts import is_spawning
+from tenure._process.lifespans import lifespans
+from tenure._process.servers import KNOWN
+from tenure._process.stacks import is_called_by, main_stack
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["report_to_parent", "supervisor"]
+
+SILENCE_S = 15.0  # for which a supervisor waits for a worker to finish its start
+EXITING_S = 2.0  # after its workers have gone, a supervisor that has not begun its exit goes on by itself
+REPORTING_S = 120.0  # after which a worker gives up on its own start, or on a parent that does not read
+SHORTEST_START_S = 2.0  # after a worker's first declaration, since only uvicorn shows when a lifespan has started
+STEP_S = 0.25
+MAX_REPORT_BYTES = 200_000
+CREDENTIALS = struct.Struct("iII")  # pid, user and group
+IS_LINUX = sys.platform == "linux"
+RELOADED = "WERKZEUG_RUN_MAIN"  # set by Flask's reloader
+
+
+def address_of(pid: int) -> str:
+    """Linux needs no file. But containers may share its abstract names, and each has its own process ids."""
+    if not IS_LINUX:
+        return str(Path(tempfile.gettempdir(), f"tenure-{pid}.sock"))
+    namespace = 0
+    with contextlib.suppress(OSError):
+        namespace = Path("/proc/self/ns/pid").stat().st_ino
+    return f"\0tenure-supervisor-{namespace}-{pid}"
+
+
+def new_socket() -> UnpatchedSocket:
+    if not hasattr(_socket, "AF_UNIX"):
+        raise OSError("this system has no Unix sockets")
+    made = UnpatchedSocket(_socket.AF_UNIX, _socket.SOCK_DGRAM)
+    made.setblocking(False)
+    for option in (_socket.SO_SNDBUF, _socket.SO_RCVBUF):
+        made.setsockopt(_socket.SOL_SOCKET, option, MAX_REPORT_BYTES)
+    return made
+
+
+def remove_file(address: str, pid: int) -> None:
+    if os.getpid() == pid:
+        Path(address).unlink(missing_ok=True)
+
+
+class Supervisor:
+    """What this process knows of its workers, in case it has or gets any. Any thread may create it."""
+
+    def __init__(self) -> None:
+        self._taken: set[str] = set()  # by workers that have started; for good
+        self._provisional: dict[int, list[str]] = {}  # by the pid of a worker that is starting
+        self._waits_until: float | None = None
+        self._supervised_at = -EXITING_S
+        self._socket: UnpatchedSocket | None = None
+        with contextlib.suppress(OSError):  # then it hears nothing, and takes part in all of its schedules
+            self._listen(address_of(os.getpid()))
+
+    def _listen(self, address: str) -> None:
+        listener = new_socket()
+        try:
+            if IS_LINUX:
+                listener.setsockopt(_socket.SOL_SOCKET, _socket.SO_PASSCRED, 1)
+            else:
+                remove_file(address, os.getpid())
+                weakref.finalize(self, remove_file, address, os.getpid())
+            listener.bind(address)
+        except OSError:
+            listener.close()
+            raise
+        this_process().close_in_children(listener)
+        self._socket = listener
+
+    def awaits_workers(self) -> bool:
+        """Whether this is a supervisor that cannot know yet which schedules its workers have."""
+        if not self._look():
+            return False
+        if self._waits_until is None:
+            self._waits_until = now_s() + SILENCE_S
+        return now_s() < self._waits_until
+
+    def leaves_to_workers(self, name: str) -> bool:
+        """Whether this is a supervisor, and one of its workers takes or took part in the schedule `name`."""
+        self._look()
+        is_taken = name in self._taken or any(name in names for names in self._provisional.values())
+        return is_taken and now_s() < self._supervised_at + EXITING_S
+
+    def _look(self) -> bool:
+        frames = main_stack()
+        if not is_called_by(frames, *KNOWN.supervising) or is_called_by(frames, *KNOWN.serving):
+            return False
+        self._supervised_at = now_s()
+        with contextlib.suppress(OSError, ValueError, TypeError):  # nothing is left, or it is no report
+            while self._socket is not None:
+                self._receive(self._socket)
+        return True
+
+    def _receive(self, listener: UnpatchedSocket) -> None:
+        data, extras, _, _ = listener.recvmsg(MAX_REPORT_BYTES, _socket.CMSG_SPACE(CREDENTIALS.size))
+        if IS_LINUX and [CREDENTIALS.unpack(one)[1] for _, _, one in extras] != [os.getuid()]:
+            return  # an abstract name has no permissions
+        pid, has_started, names = json.loads(data)
+        self._provisional[pid] = list(names)
+        if has_started:
+            self._taken.update(self._provisional.pop(pid))
+            self._waits_until = 0.0
+
+
+supervisor = PerProcess(Supervisor).get
+
+
+class Reporter:
+    """Sends this process's reports to its parent."""
+
+    def __init__(self) -> None:
+        self._task: asyncio.Task[None] | None = None
+        self._sent: tuple[bool, list[str]] = (False, [])
+        self._settled_at = now_s() + SHORTEST_START_S
+
+    def begin(self, names: Callable[[], list[str]]) -> None:
+        if self._task is None or self._task.done():
+            self._task = background().spawn(self._report(names))
+
+    async def _report(self, names: Callable[[], list[str]]) -> None:
+        gives_up_at = now_s() + REPORTING_S
+        while now_s() < gives_up_at:
+            frames, is_settled = main_stack(), now_s() >= self._settled_at
+            is_worker = is_called_by(frames, *KNOWN.working)
+            may_become_one = not is_settled or is_spawning(frames) or RELOADED in os.environ
+            is_loading = is_called_by(frames, "importlib") or lifespans().is_starting()
+            has_started = is_worker and is_settled and not is_loading
+            is_sent = self._send((has_started, names() if is_worker or may_become_one else []))
+            if is_sent and (has_started or not (is_worker or may_become_one)):
+                return
+            await asyncio.sleep(STEP_S)
+
+    def _send(self, report: tuple[bool, list[str]]) -> bool:
+        """Return False if the report must be sent again."""
+        try:
+            if report != self._sent:
+                with contextlib.closing(new_socket()) as sender:
+                    sender.sendto(json.dumps([os.getpid(), *report]).encode(), address_of(os.getppid()))
+                self._sent = report
+        except OSError as error:  # its queue may be full; a parent without schedules has no socket
+            return isinstance(error, ConnectionRefusedError | FileNotFoundError)
+        return True
+
+
+reporter = PerProcess(Reporter).get
+
+
+def report_to_parent(names: Callable[[], list[str]]) -> None:
+    """If this may be a supervisor's worker, report `names()` until its start has ended. Any thread; it never waits."""
+    if RELOADED in os.environ or is_called_by(main_stack(), "multiprocessing.spawn"):
+        background().post(reporter().begin, names)

@@ -1,0 +1,1 @@
+"""What clients receive unasked: published messages and invalidations."""

@@ -1,0 +1,1 @@
+"""The structs of the Redis front end, and the helpers that all its folders share."""

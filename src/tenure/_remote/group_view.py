@@ -1,0 +1,121 @@
+"""`GroupView`: chooses, from the sightings of one group's members, those that clients are sent to. No I/O, no clock.
+
+Two clusters can answer for one group, after a recovery or a restore. The choice never mixes them: it shuns a replaced
+cluster, and otherwise stays with the one in use while a member of it answers.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._remote.identities import is_shunned
+from tenure._remote.sightings import Seen, Sighting
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from tenure.engine._directory.replaced_file import Replaced
+
+__all__ = ["UNSEEN", "Choice", "GroupView"]
+
+UNSEEN = Sighting(Seen.SILENT, "it has not answered yet")
+
+
+class Choice(NamedTuple):
+    """What the map says about one group.
+
+    Attributes:
+        named: the members that clients are sent to, the master first.
+        usable: all members of the chosen cluster, whether they answer or not.
+        leader: the master, if it says that it leads.
+        is_silent: none of `usable` answers.
+        has_failed: it is silent, or has been without a leader for longer than an election takes.
+        shunned: the members that answer for a replaced cluster.
+        rivals: those that answer for any other cluster than the chosen one.
+    """
+
+    named: tuple[int, ...] = ()
+    usable: tuple[int, ...] = ()
+    leader: int | None = None
+    is_silent: bool = True
+    has_failed: bool = True
+    shunned: tuple[int, ...] = ()
+    rivals: tuple[int, ...] = ()
+
+
+class GroupView:
+    """One thread at a time may call its methods. Any thread may read its attributes.
+
+    Attributes:
+        sightings: the latest of each member.
+        choice: the result of the latest `choose`.
+    """
+
+    def __init__(self, group: int, ids: Iterable[int], own_id: int, election_s: float) -> None:
+        """`own_id` is the member that has this view, in whichever group. No election takes longer than `election_s`."""
+        self.sightings = dict.fromkeys(ids, UNSEEN)
+        self.choice = Choice()
+        self._group, self._own_id, self._election_s = group, own_id, election_s
+        self._in_use: int | None = None  # the identity of the cluster that was last seen with a leader
+        self._led_at = -math.inf
+        self._is_led = False
+        self._astray: set[int] = set()  # the members that have reported no leader while the group had one
+
+    def note(self, id: int, sighting: Sighting) -> None:
+        """Record the news of a member. `choose` draws the conclusions."""
+        self.sightings[id] = sighting
+        # An older report does not count: it may be from the election that has just ended.
+        if sighting.seen >= Seen.FOLLOWING:
+            self._astray.discard(id)
+        elif sighting.seen is Seen.LEADERLESS and self._is_led and self.choice.named[:1] != (id,):
+            self._astray.add(id)
+
+    def choose(self, replaced: Replaced, own_identity: int | None, now_s: float) -> None:
+        """Renew `choice`. `own_identity` is None until the member that has this view runs."""
+        seen = {id: one.seen for id, one in self.sightings.items() if one.seen > Seen.FOREIGN}
+        identities = {id: self.sightings[id].identity for id in seen}
+        if self._own_id in self.sightings:
+            identities[self._own_id] = own_identity
+            # It runs, even if it cannot dial the address at which others reach it.
+            own = max(self.sightings[self._own_id].seen, Seen.LEADERLESS)
+            seen[self._own_id] = Seen.SILENT if own_identity is None else own
+        answering = [id for id in sorted(seen) if seen[id] > Seen.SILENT]
+        trusted = {id: identities[id] for id in sorted(seen) if not is_shunned(self._group, identities[id], replaced)}
+        cluster = self._cluster({id: one for id, one in trusted.items() if one}, seen)
+        usable = tuple(id for id, identity in trusted.items() if not identity or identity == cluster)
+        best = max((seen[id] for id in usable), default=Seen.SILENT)
+        self._is_led = best >= Seen.FOLLOWING
+        if self._is_led:
+            self._in_use = cluster
+        if self._is_led or best is Seen.REFUSING:
+            self._led_at = now_s
+        named = self._named({id: seen[id] for id in usable})
+        self.choice = Choice(
+            named,
+            usable,
+            leader=named[0] if best is Seen.LEADING else None,
+            is_silent=best is Seen.SILENT,
+            has_failed=best is Seen.SILENT or now_s - self._led_at > self._election_s,
+            # A member that refuses this one has had no chance to name its identity.
+            shunned=tuple(id for id in answering if id not in trusted and seen[id] > Seen.REFUSING),
+            rivals=tuple(id for id in answering if id in trusted and id not in usable),
+        )
+
+    def _cluster(self, identities: dict[int, int], seen: dict[int, Seen]) -> int | None:
+        """Return the identity to use. A member serves the keys of its own group itself, so it has no choice there."""
+        if self._own_id in identities:
+            return identities[self._own_id]
+
+        def rank(id: int) -> tuple[bool, bool, Seen]:
+            return seen[id] > Seen.SILENT, identities[id] == self._in_use, seen[id]
+
+        return identities[max(identities, key=rank)] if identities else None
+
+    def _named(self, seen: dict[int, Seen]) -> tuple[int, ...]:
+        """The master and the replicas. Among equals the master stays, since each change costs clients a connection."""
+        if not seen:
+            return ()
+        master = max(seen, key=lambda id: (seen[id], id not in self._astray, id in self.choice.named[:1]))
+        unlisted = self._astray if self._is_led else ()
+        return (master, *(id for id in seen if id != master and seen[id] > Seen.SILENT and id not in unlisted))

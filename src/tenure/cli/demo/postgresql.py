@@ -1,0 +1,163 @@
+"""`tenure demo --url`: three processes use one store in PostgreSQL. It is made for the demo, and dropped afterwards."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import queue
+import secrets
+import subprocess
+import sys
+import threading
+import time
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from tenure._postgresql.errors import ServerError
+from tenure._postgresql.store import PostgresStore, terms_of
+from tenure._postgresql.tables import Tables
+from tenure._process.background import background
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from tenure._postgresql.address import Address
+    from tenure.engine._network.urls import PostgresqlUrl
+
+__all__ = ["run"]
+
+COLOURS = ("green", "blue", "red")
+FLAG_S = 5.0  # between two changes of the flag
+FAIL_AFTER_S = 4.0
+TIMEOUT_S = 30.0
+ROW = "{:>4}  {:<8}  {:<7}  {:<6}  {:>10}  {:>9}  {:>9}"
+
+
+class Instance:
+    """A process of `instance.py`. It gets its URL on its standard input, since that may have a password."""
+
+    def __init__(self, number: int, url: PostgresqlUrl, rate: float) -> None:
+        self.number = number
+        self.report: dict[str, Any] = {}
+        command = [sys.executable, "-P", "-m", "tenure.cli.demo.instance"]
+        self.process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
+        )
+        self._lines: queue.Queue[str] = queue.Queue()  # in Python 3.11, a `SimpleQueue` can miss its timeout
+        threading.Thread(target=self._read, daemon=True).start()
+        print(json.dumps([url.database, url.name, rate]), file=self.process.stdin, flush=True)
+
+    def _read(self) -> None:
+        for line in self.process.stdout or ():
+            self._lines.put(line)
+        self._lines.put("")
+
+    def ask(self, order: str) -> None:
+        """Renew `report`."""
+        with contextlib.suppress(OSError, queue.Empty):
+            print(order, file=self.process.stdin, flush=True)
+            if line := self._lines.get(timeout=TIMEOUT_S):
+                self.report = json.loads(line)
+                return
+        raise TenureError(f"instance {self.number} has stopped answering: see its error above")
+
+    def kill(self) -> None:
+        """End it at once."""
+        with contextlib.suppress(OSError), self.process:
+            self.process.kill()
+
+
+def run(url: PostgresqlUrl, seconds: float | None, rate: float, *, kills_chief: bool) -> None:
+    """Show the instances until the time is over or the user interrupts. Raises `TenureError`."""
+    url = dataclasses.replace(url, name=f"demo_{secrets.token_hex(4)}", read_mostly=())
+    terms = terms_of(url)
+    with contextlib.ExitStack() as stack:
+        store = PostgresStore(terms, TIMEOUT_S)
+        stack.callback(store.close)
+        store.set("flags/colour", COLOURS[0].encode(), timeout=5)
+        stack.callback(lambda: background().run(lambda: drop(terms.address)))
+        stack.callback(store.close)
+        click.echo(f"Three instances use {terms.address}.")
+        click.echo("Each reads a flag, counts, and stands for one role. Ctrl-C ends the demo and drops the store.\n")
+        instances = [Instance(number, url, rate / 12) for number in (1, 2, 3)]
+        for one in instances:
+            stack.callback(one.kill)
+        with contextlib.suppress(KeyboardInterrupt):
+            show(store, instances, seconds, kills_chief=kills_chief)
+        for one in instances:
+            one.ask("stop")
+        counted, stored = (
+            sum(one.report["counted"] for one in instances),
+            sum(int(store.get(f"count/{one.process.pid}", b"0")) for one in instances),
+        )
+        if counted != stored:
+            raise TenureError(f"the instances have counted {counted}, but the store has {stored}")
+        click.echo(f"\nThe store has each of the {counted:,} increments of the running instances once.")
+
+
+def show(store: PostgresStore, instances: list[Instance], seconds: float | None, *, kills_chief: bool) -> None:
+    for one in instances:
+        one.ask("report")
+    began, changes = time.monotonic(), 0
+    click.echo(ROW.format("s", "instance", "role", "flag", "its read", "a write", "counted"))
+    while seconds is None or time.monotonic() < began + seconds:
+        time.sleep(1)
+        for one in instances:
+            one.ask("report")
+            role = "chief" if one.report["is_chief"] else "standby"
+            read, write = (duration(one.report[name]) for name in ("read_s", "write_s"))
+            click.echo(
+                ROW.format(
+                    round(time.monotonic() - began),
+                    one.number,
+                    role,
+                    one.report["flag"],
+                    read,
+                    write,
+                    f"{one.report['counted']:,}",
+                )
+            )
+        chiefs = [one for one in instances if one.report["is_chief"]]
+        if kills_chief and chiefs and time.monotonic() > began + FAIL_AFTER_S:
+            kills_chief = False
+            instances.remove(chiefs[0])
+            chiefs[0].kill()
+            click.echo(f"Instance {chiefs[0].number} is killed. Another one gets the role when its TTL has ended.")
+        if time.monotonic() > began + (changes + 1) * FLAG_S - 2:
+            changes += 1
+            change_flag(store, instances, COLOURS[changes % len(COLOURS)])
+
+
+def change_flag(store: PostgresStore, instances: list[Instance], colour: str) -> None:
+    began = time.monotonic()
+    store["flags/colour"] = colour.encode()
+    took = duration(time.monotonic() - began)
+    for one in instances:
+        one.ask("report")
+        if one.report["flag"] != colour:
+            raise TenureError(f"instance {one.number} has read the old flag after the write had returned")
+    click.echo(f"Setting the flag to {colour} took {took}. No instance read the old one afterwards.")
+
+
+def duration(seconds: float | None) -> str:
+    if seconds is None:
+        return "-"
+    return (
+        f"{seconds * 1e9:.0f} ns"
+        if seconds < 1e-5
+        else f"{seconds * 1e3:.2f} ms"
+        if seconds < 1
+        else f"{seconds:.2f} s"
+    )
+
+
+async def drop(address: Address) -> None:
+    tables = Tables(address)
+    try:
+        await tables.session.connect()
+        await tables.drop()
+    except ServerError as error:
+        click.echo(f"tenure: drop the schema {address.schema} yourself, since {error}", err=True)
+    finally:
+        tables.session.disconnect()

@@ -1,0 +1,85 @@
+"""The files `closed-INDEX-TERM-FINGERPRINT`: the state of a replicated object when its member was closed.
+
+They replace no log and no other snapshot, so any of them may be lost or unreadable. Releases up to 3dd9f532 ignore
+them. Only the process that has locked the directory may use them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure.engine._directory import pieces_file
+from tenure.errors import StorageError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["ClosingSnapshot", "listed", "write"]
+
+NAME = re.compile(r"closed-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})")
+MAX_FILES = 4
+
+
+class ClosingSnapshot(NamedTuple):
+    """`last_index` and `term` are those of the last entry that it includes.
+
+    `fingerprint` is of the code that wrote it.
+    """
+
+    last_index: int
+    term: int
+    fingerprint: int
+    path: Path
+
+    def read(self) -> list[bytes]:
+        """Raises `StorageError` if the file is damaged or gone."""
+        pieces = pieces_file.read(self.path)
+        if pieces is None:
+            raise StorageError(f"{self.path} is gone: start the member again", path=str(self.path))
+        return pieces
+
+    def remove(self) -> None:
+        """A file that cannot be removed only takes space."""
+        with contextlib.suppress(OSError):
+            self.path.unlink()
+
+
+def listed(directory: str | Path) -> list[ClosingSnapshot]:
+    """Return the files, the newest first."""
+    found = [(NAME.fullmatch(path.name), path) for path in Path(directory).glob("closed-*")]
+    return sorted(
+        (ClosingSnapshot(int(name[1], 16), int(name[2], 16), int(name[3], 16), path) for name, path in found if name),
+        reverse=True,
+    )
+
+
+def write(
+    directory: str,
+    index: int,
+    term: int,
+    fingerprint: int,
+    pieces: list[bytes],
+    check_time: Callable[[], None],
+    *,
+    loaded_index: int,
+    sync: bool,
+) -> None:
+    """Add a file. Raises `StorageError` if it could not be made durable.
+
+    Of the older ones, those stay that a start may need after a deployment is undone: the newest of each other code, and
+    the one at `loaded_index`, which is known to load.
+    """
+    for unfinished in Path(directory).glob("closed-*.new"):
+        with contextlib.suppress(OSError):
+            unfinished.unlink()
+    path = Path(directory) / f"closed-{index:016x}-{term:016x}-{fingerprint:016x}"
+    pieces_file.write(path, pieces, sync=sync, check_time=check_time)
+    kept: list[int] = []
+    for one in listed(directory):
+        if one.last_index == loaded_index or (one.fingerprint not in kept and len(kept) < MAX_FILES):
+            kept.append(one.fingerprint)
+        else:
+            one.remove()

@@ -1,0 +1,61 @@
+"""The format of the files in which Python keeps a snapshot of a state machine.
+
+MAGIC;  each piece after its size in 8 bytes;  the SHA-256 of all that
+"""
+
+from __future__ import annotations
+
+import hashlib
+from typing import TYPE_CHECKING
+
+from tenure.engine._directory.members_file import replace_file
+from tenure.errors import StorageError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from pathlib import Path
+
+__all__ = ["read", "write"]
+
+MAGIC = b"tenureI1"
+DIGEST_BYTES = 32
+BLOCK_BYTES = 8 << 20
+
+
+def write(path: Path, pieces: list[bytes], *, sync: bool, check_time: Callable[[], None] = lambda: None) -> None:
+    """Replace the file. Raises `StorageError` if it could not be made durable. Calls `check_time` every so often."""
+    replace_file(path, blocks_of(pieces, check_time), sync=sync, mode=0o600)
+
+
+def blocks_of(pieces: list[bytes], check_time: Callable[[], None]) -> Iterator[bytes]:
+    digest, block = hashlib.sha256(), bytearray(MAGIC)
+    for piece in pieces:
+        block += len(piece).to_bytes(8, "little")
+        for offset in range(0, len(piece), BLOCK_BYTES):
+            block += memoryview(piece)[offset : offset + BLOCK_BYTES]
+            if len(block) >= BLOCK_BYTES:
+                check_time()
+                digest.update(block)
+                yield bytes(block)
+                block.clear()
+    digest.update(block)
+    yield bytes(block) + digest.digest()
+
+
+def read(path: Path, remedy: str = "delete it") -> list[bytes] | None:
+    """Return the pieces; None if there is no file. Raises `StorageError` if it is damaged."""
+    try:
+        data = path.read_bytes()
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise StorageError(f"cannot read {path}: {error}", path=str(path), errno=error.errno) from error
+    content = memoryview(data)[:-DIGEST_BYTES]
+    if not data.startswith(MAGIC) or hashlib.sha256(content).digest() != data[-DIGEST_BYTES:]:
+        raise StorageError(f"{path} is damaged: {remedy}", path=str(path))
+    pieces, offset = [], len(MAGIC)
+    while offset < len(content):
+        end = offset + 8 + int.from_bytes(content[offset : offset + 8], "little")
+        pieces.append(bytes(content[offset + 8 : end]))
+        offset = end
+    return pieces

@@ -1,0 +1,107 @@
+"""`CodeHistory`: what a member remembers across a restart, so that it can decide about a command that raises.
+
+    code-note   the term and fingerprint of the last code note that was applied (`_host/machines/code_notes.pyx`)
+    passed      an index up to which a leader has applied the log
+
+The first file is synced before a snapshot replaces the note, at most once a term. The second is never synced: it is
+written when the member is idle and when it stops, and covers the last commands, which the log's commit index lacks.
+A file that is missing or damaged counts as empty. Releases up to 3dd9f532 ignore both.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import struct
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from tenure._process.fork_gate import get_logger
+from tenure.engine._directory import pieces_file
+from tenure.engine._directory.machine_file import NOTE_FILE, PASSED_FILE
+from tenure.errors import StorageError
+
+if TYPE_CHECKING:
+    from tenure._host.python.machine_edge import MachineEdge
+    from tenure.engine._runtime.object_machine import ObjectMachine
+    from tenure.machine import Command
+
+__all__ = ["CodeHistory"]
+
+logger = get_logger("tenure.engine")
+
+HOST_ENTRY, HOST_CODE_NOTE = struct.Struct("<IIQ"), 2  # of `_host/machines/skip_entries.pxd`
+PAIR = struct.Struct("<QQ")
+
+
+class CodeHistory:
+    """Only the apply thread uses it, and the closing thread once that has ended.
+
+    Attributes:
+        fingerprint: of this member's code; 0 if it is unknown.
+        other_code_term: the term whose commands are to be passed to `check_replay`; 0 if none.
+    """
+
+    def __init__(self, edge: MachineEdge, directory: str, fingerprint: int, *, member: int, sync: bool) -> None:
+        """Give the host what the files say. The host must not have started."""
+        self.fingerprint = fingerprint
+        self._edge = edge
+        self._directory = Path(directory)
+        self._member = member
+        self._sync = sync
+        self._has_warned = False
+        self._stored_note = self._read(NOTE_FILE)
+        self._learn(self._stored_note)
+        self._stored_passed, _ = self._read(PASSED_FILE)
+        edge.remember(self._stored_passed, *self._note)
+
+    def _read(self, name: str) -> tuple[int, int]:
+        path = self._directory / name
+        with contextlib.suppress(StorageError, OSError, struct.error):
+            if not self._edge.last_index:  # it is left from another log
+                path.unlink()
+            elif pieces := pieces_file.read(path):
+                return PAIR.unpack(pieces[0])
+        return 0, 0
+
+    def _write(self, name: str, pair: tuple[int, int], *, sync: bool) -> None:
+        try:
+            pieces_file.write(self._directory / name, [PAIR.pack(*pair)], sync=sync)
+        except StorageError as error:  # the log reports a disk that has failed
+            logger.debug("member %d: %s", self._member, error)
+
+    def see_host_entry(self, term: int, data: bytes) -> None:
+        """Call for each committed entry of the host, in order."""
+        if len(data) == HOST_ENTRY.size and (said := HOST_ENTRY.unpack(data))[0] == HOST_CODE_NOTE:
+            self._learn((term, said[2]))
+
+    def _learn(self, note: tuple[int, int]) -> None:
+        self._note = note
+        self.other_code_term = note[0] if note[1] != self.fingerprint and not self._has_warned else 0
+
+    def check_replay(self, command: Command, machine: ObjectMachine) -> None:
+        """Warn once of a call from before this start. In a rolling upgrade, later ones are as expected."""
+        if command.index > self._edge.last_index and command.term >= self._edge.first_leader_term:
+            self.other_code_term = 0
+        elif (name := machine.name_of(command)) is not None:
+            self._has_warned, self.other_code_term = True, 0
+            logger.warning(
+                "member %d: the code has changed since %s was called at index %d, and the calls from there on run "
+                "with the new code. If they now act differently, kill this process, since a close would store their "
+                "results. Then start the former code and close it in the ordinary way, which takes a snapshot",
+                self._member,
+                name,
+                command.index,
+                extra={"event": "replay_with_changed_code", "member": self._member, "index": command.index},
+            )
+
+    def store_note(self) -> None:
+        """Call before each snapshot."""
+        if self._note != self._stored_note:
+            self._write(NOTE_FILE, self._note, sync=self._sync)
+            self._stored_note = self._note
+
+    def store_passed(self, applied: int) -> None:
+        """Record how far the log is known to be applied."""
+        if (passed := max(applied, self._edge.passed)) > self._stored_passed:
+            self._write(PASSED_FILE, (passed, 0), sync=False)
+            self._stored_passed = passed

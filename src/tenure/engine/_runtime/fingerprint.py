@@ -1,0 +1,251 @@
+"""`Reach`: the code that a state machine can run, and a fingerprint of it.
+
+The walk begins at the class and its bases. It follows what functions name, as far as that lies in the user's modules:
+functions, classes, modules and constants. Of other modules it takes only names. A constant is an immutable value, or a
+container whose name is in capitals; a name that the code assigns to is none.
+
+Equal code has the same fingerprint in every process of one version of Python, whatever its file names and line numbers.
+The walk runs no code of the user: it reads dictionaries, and tests exact types, since a lazy proxy answers for another
+class.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import decimal
+import dis
+import enum
+import fractions
+import functools
+import hashlib
+import itertools
+import re
+import sys
+import types
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping
+
+__all__ = ["SCALARS", "Reach", "is_special"]
+
+SCALARS = frozenset(
+    {type(None), bool, int, float, complex, str, bytes, range, decimal.Decimal, fractions.Fraction, re.Pattern}
+    | {datetime.date, datetime.timedelta}
+)
+MAX_ITEMS = 1000  # of one container; a larger one is data, and only its size counts
+MAX_DEPTH = 4
+STORES = frozenset({"STORE_ATTR", "DELETE_ATTR", "STORE_GLOBAL"})
+TELLING_OPCODES = frozenset(dis.opmap[name] for name in (*STORES, "IMPORT_NAME"))
+GLOBAL_LOADS = frozenset({"LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS"})
+WRAPPERS: Mapping[type, tuple[str, ...]] = {
+    staticmethod: ("__func__",),
+    classmethod: ("__func__",),
+    types.MethodType: ("__func__",),
+    property: ("fget", "fset", "fdel"),
+    functools.partial: ("func", "args", "keywords"),
+    functools.partialmethod: ("func", "args", "keywords"),
+    functools.cached_property: ("func",),
+    functools.singledispatchmethod: ("dispatcher",),
+    type(functools.cache(len)): ("__wrapped__",),
+}
+
+# A constant may be changed after all. Members that this process opens later must still get the same fingerprint.
+first_descriptions: dict[int, tuple[object, str]] = {}
+
+
+def is_special(name: str) -> bool:
+    """Whether Python or its library keeps this attribute of a class."""
+    return name.startswith("_abc_") or (name.startswith("_") and name.endswith("_"))
+
+
+def nested(code: types.CodeType) -> Iterator[types.CodeType]:
+    yield code
+    for constant in code.co_consts:
+        if type(constant) is types.CodeType:
+            yield from nested(constant)
+
+
+class Reach:
+    """The result of one walk.
+
+    Attributes:
+        fingerprint: 64 bits, never 0.
+        classes: the user's classes that were reached.
+        assigned: the names of the attributes and globals that the code assigns to or deletes.
+        counters: the globals in which the code counts, each as its module and its name.
+        containers: the dictionaries, lists and sets among the globals that it uses, likewise.
+        assigns_by_text: whether the code calls `setattr` or `delattr`, so that `assigned` is incomplete.
+    """
+
+    def __init__(self, machine: object) -> None:
+        self._root = root = type(machine)
+        self._package = root.__module__.partition(".")[0]
+        self._seen: dict[int, object] = {}
+        self._pending: list[Any] = []
+        self._facts: set[str] = set()
+        self._constants: set[tuple[str, str]] = set()  # the name, and the fact
+        self.classes: list[type] = []
+        self.assigned: set[str] = set()
+        self.counters: set[tuple[types.ModuleType, str]] = set()
+        self.containers: set[tuple[types.ModuleType, str]] = set()
+        self.assigns_by_text = False
+        for base in root.__mro__[:-1]:
+            self._follow(base)
+        for name, value in dict(getattr(machine, "__dict__", {})).items():  # collaborators that it was given
+            self._bind("self", name, value, reads_constants=False)
+        while self._pending:
+            value = self._pending.pop()
+            (self._walk_function if type(value) is types.FunctionType else self._walk_class)(value)
+        facts = self._facts.union(fact for name, fact in self._constants if name not in self.assigned)
+        self.fingerprint = int(digest("\n".join(sorted(facts))), 16) or 1
+
+    def _is_users(self, module_name: object) -> bool:
+        package = str(module_name).partition(".")[0]
+        if package == "tenure" or package == self._package:
+            return package != "tenure"
+        path = str(getattr(sys.modules.get(str(module_name)), "__dict__", {}).get("__file__"))
+        return package not in sys.stdlib_module_names and "site-packages" not in path and "dist-packages" not in path
+
+    def _follow(self, value: object) -> None:
+        if id(value) not in self._seen:
+            self._seen[id(value)] = value
+            self._pending.append(value)
+
+    def _walk_class(self, cls: type) -> None:
+        is_users = self._is_users(cls.__module__)
+        if is_users:
+            self.classes.append(cls)
+            self._follow_annotations(cls, getattr(sys.modules.get(cls.__module__), "__dict__", {}))
+        self._facts.add(f"{cls.__qualname__}({[self._code_of(base) for base in cls.__bases__]})")
+        for name, value in dict(vars(cls)).items():
+            if name != "__hash__":  # attrs compiles a number into it that differs between processes
+                self._bind(cls.__qualname__, name, value, reads_constants=is_users and not is_special(name))
+        if issubclass(cls, enum.Enum):
+            self._facts.add(f"{cls.__qualname__}={[self._text(one._value_) for one in cls.__members__.values()]}")
+
+    def _walk_function(self, function: types.FunctionType) -> None:
+        scope, module = function.__qualname__, function.__globals__
+        is_users = self._is_users(module.get("__name__"))
+        # The machine's own constructor only makes the initial state, which may well differ between members.
+        reads_constants = is_users and all(vars(base).get("__init__") is not function for base in self._root.__mro__)
+        cells = dict(zip(function.__code__.co_freevars, function.__closure__ or (), strict=True))
+        for name, cell in cells.items():
+            with contextlib.suppress(ValueError):  # it is empty
+                self._bind(scope, name, cell.cell_contents, reads_constants=reads_constants)
+        self._bind(scope, "__wrapped__", vars(function).get("__wrapped__"), reads_constants=False)
+        if not is_users:
+            return
+        defaults = dict(enumerate(function.__defaults__ or ())) | (function.__kwdefaults__ or {})
+        for key, value in defaults.items():
+            self._bind(scope, f"default {key}", value, reads_constants=reads_constants)
+        self._follow_annotations(function, module)
+        names = {name for code in nested(function.__code__) for name in code.co_names}
+        self.assigns_by_text |= not names.isdisjoint({"setattr", "delattr"})
+        known = names.intersection(module)
+        data = {name for name in known if not callable(module[name]) and type(module[name]) is not types.ModuleType}
+        steps = [
+            step
+            for code in nested(function.__code__)
+            if not (TELLING_OPCODES.isdisjoint(code.co_code[::2]) and data.isdisjoint(code.co_names))  # dis is slow
+            for step in dis.get_instructions(code)
+        ]
+        self.assigned.update(step.argval for step in steps if step.opname in STORES)
+        # `names` has attributes, too, and `order.member` must not count as the script's variable `member`.
+        loaded = known - data.difference(step.argval for step in steps if step.opname in GLOBAL_LOADS)
+        if type(home := sys.modules.get(module.get("__name__", ""))) is types.ModuleType:
+            stored = {step.argval for step in steps if step.opname == "STORE_GLOBAL"}
+            for name in loaded:
+                if type(module[name]) is itertools.count or (name in stored and type(module[name]) is int):
+                    self.counters.add((home, name))
+                elif issubclass(type(module[name]), dict | list | set):
+                    self.containers.add((home, name))
+        namespaces = [{name: module[name] for name in loaded}, *map(vars, self._imports(steps, module))]
+        for namespace in namespaces:  # it grows by the modules that the function names
+            for name in names.intersection(namespace):
+                value = namespace[name]
+                if type(value) is not types.ModuleType:
+                    self._bind(scope, name, value, reads_constants=reads_constants and not is_special(name))
+                elif self._is_users(value.__name__) and all(vars(value) is not one for one in namespaces):
+                    namespaces.append(vars(value))
+
+    def _imports(self, steps: list[dis.Instruction], namespace: Mapping[str, object]) -> Iterator[types.ModuleType]:
+        """Yield the user's modules that a function imports, if they are loaded."""
+        for step in steps:
+            if step.opname == "IMPORT_NAME":
+                for name in (step.argval, f"{namespace.get('__package__')}.{step.argval}".rstrip(".")):
+                    if type(module := sys.modules.get(name)) is types.ModuleType and self._is_users(name):
+                        yield module
+
+    def _follow_annotations(self, annotated: Any, namespace: Mapping[str, object]) -> None:
+        """The classes of a command's arguments may be named nowhere else."""
+        try:
+            pending = list(annotated.__annotations__.values())
+        except (AttributeError, NameError):  # from Python 3.14 on, this evaluates them
+            return
+        for one in pending:
+            if type(one) is str:
+                for name in re.findall(r"\w+", one):
+                    self._code_of(namespace.get(name))
+            elif issubclass(type(one), type):
+                self._code_of(one)
+            elif type(one).__module__ in ("types", "typing"):
+                pending.extend(getattr(one, "__args__", ()))
+
+    def _bind(self, scope: str, name: str, value: object, *, reads_constants: bool) -> None:
+        """Record what a name means."""
+        if (code := self._code_of(value)) is not None:
+            self._facts.add(f"{scope}.{name}={code}")
+        if not reads_constants:
+            return
+        if type(value) in SCALARS or type(value) in (tuple, frozenset) or issubclass(type(value), enum.Enum):
+            self._constants.add((name, f"{scope}.{name}={self._text(value)}"))
+        elif name.isupper() and type(value) in (dict, list, set):
+            _, text = first_descriptions.setdefault(id(value), (value, digest(self._text(value, is_constant=True))))
+            self._constants.add((name, f"{scope}.{name}={text}"))
+
+    def _code_of(self, value: Any, depth: int = 0) -> str | None:
+        """Follow the code that a value stands for, and describe it. None if it is only data."""
+        kind = type(value)
+        if kind is types.FunctionType:
+            self._follow(value)
+            return self._text(value.__code__)
+        if issubclass(kind, type):
+            if self._is_users(value.__module__):
+                self._follow(value)
+            return str(value.__qualname__)
+        if kind is types.BuiltinFunctionType:
+            return str(value.__qualname__)
+        parts: Iterable[object] = ()
+        if kind in WRAPPERS:
+            parts = [getattr(value, name) for name in WRAPPERS[kind]]
+        elif kind in (dict, list, tuple, types.MappingProxyType) and len(value) <= MAX_ITEMS:  # a table of handlers
+            parts = list(value if kind in (list, tuple) else value.values())
+        elif kind not in SCALARS and self._is_users(kind.__module__):
+            self._follow(kind)
+        found = [code for part in parts if depth < MAX_DEPTH and (code := self._code_of(part, depth + 1)) is not None]
+        return digest(repr(found)) if found else None
+
+    def _text(self, value: Any, depth: int = 0, *, is_constant: bool = False) -> str:
+        """Describe a constant. Mutable containers count only within one whose name says that it is constant."""
+        kind = type(value)
+        if kind in SCALARS:
+            return hex(value) if kind is int else repr(value)
+        if kind is types.CodeType:
+            shape = (value.co_argcount, value.co_kwonlyargcount, value.co_varnames, value.co_freevars, value.co_names)
+            constants = [self._text(one) for one in value.co_consts]
+            return digest(repr((value.co_code, value.co_exceptiontable, shape, constants)))
+        if issubclass(kind, enum.Enum):
+            return f"{kind.__qualname__}.{value._name_}"
+        if kind not in (tuple, frozenset) and not (is_constant and kind in (dict, list, set)):
+            return str(kind.__qualname__)
+        if len(value) > MAX_ITEMS or depth > MAX_DEPTH:
+            return f"{len(value)} items"
+        items = list(value.items() if kind is dict else value)
+        texts = [self._text(item, depth + 1, is_constant=is_constant) for item in items]
+        return repr(sorted(texts) if kind in (set, frozenset) else texts)
+
+
+def digest(text: str) -> str:
+    return hashlib.blake2b(text.encode(errors="backslashreplace"), digest_size=8).hexdigest()

@@ -1,0 +1,38 @@
+"""The notices of a member that knows a leader, but has long been unable to serve.
+
+`_host/group/health.pyx` decides that.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tenure.engine.protocol import Notice
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+__all__ = ["HEALTH_GAUGES", "health_notices"]
+
+HEALTH_GAUGES = ("unreachable_leader", "log_is_stalled")  # a member is unhealthy unless both are 0
+
+
+def health_notices(member: int, groups: Sequence[Mapping[str, int]]) -> tuple[Notice, ...]:
+    """Return the notices of a host whose groups have these gauges."""
+    found = [
+        Notice(
+            "leader_unreachable",
+            (member, leader),
+            f"member {member} has had no working link to its leader, member {leader}, for more than ten seconds, so "
+            "its calls time out; check that each can connect to the other's peer address, and any firewall or proxy "
+            "between them",
+        )
+        for leader in sorted({gauges["unreachable_leader"] for gauges in groups} - {0})
+    ]
+    if any(gauges["log_is_stalled"] for gauges in groups):
+        message = (
+            f"member {member} has waited more than ten seconds for a write to its log, so its calls time out; check "
+            "its disk, and its limit of open files"
+        )
+        found.append(Notice("log_stalled", (member,), message))
+    return tuple(found)

@@ -1,0 +1,137 @@
+"""`MachineRunner`: puts together what runs a Python state machine beside a host, from its start to its close."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from tenure._host.python.machine_edge import MachineEdge
+from tenure._process.fork_gate import get_logger
+from tenure.engine._directory import closing_snapshots
+from tenure.engine._runtime.applying import ApplyPump
+from tenure.engine._runtime.code_history import CodeHistory
+from tenure.engine._runtime.fingerprint import Reach
+from tenure.engine._runtime.guarded_machine import GuardedMachine
+from tenure.engine._runtime.object_machine import ObjectMachine
+from tenure.engine._runtime.outcome import failure_name
+from tenure.engine._runtime.rollbacks import Rollbacks
+from tenure.engine._runtime.snapshot_taking import SnapshotTaker
+from tenure.engine._runtime.starting_state import start_machine, usable_closing_snapshots
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._host.python.host_core import HostCore
+    from tenure.config import Config
+    from tenure.engine._runtime.lifecycle import Lifecycle
+    from tenure.engine.protocol import Notice
+    from tenure.machine import CheckedMachine
+
+__all__ = ["MachineRunner"]
+
+logger = get_logger("tenure.engine")
+
+# Of `call_timeout_s`: how long a call may wait behind rollbacks before new ones are refused. What has entered the log
+# by then should be applied within its timeout. A handwritten machine is refused nothing that could still succeed in
+# time.
+BACKLOG_SHARE = 0.25
+
+
+class MachineRunner:
+    """It does not refer to the engine, so that an unreferenced engine gets closed.
+
+    Attributes:
+        snapshots: has the cause of a failed snapshot.
+        guard: readers enter through it. It exists after `start`.
+    """
+
+    guard: GuardedMachine
+
+    def __init__(
+        self, core: HostCore, machine: CheckedMachine, lifecycle: Lifecycle, directory: str, config: Config
+    ) -> None:
+        """Tell the host about the machine. The host must not have started."""
+        self._core, self._machine, self._lifecycle = core, machine, lifecycle
+        self._directory, self._config = directory, config
+        self._edge = edge = MachineEdge(core)
+        self._object = made = machine.machine if isinstance(machine.machine, ObjectMachine) else None
+        self._member, self._sync = core.member_id, config.fsync != "never"
+        self._reach = reach_of(machine.machine if made is None else made.owner, self._member)
+        fingerprint, skip_up_to = 0 if self._reach is None else self._reach.fingerprint, config.skip_failing_up_to
+        self._history = CodeHistory(edge, directory, fingerprint, member=self._member, sync=self._sync)
+        self._closed = [] if made is None else usable_closing_snapshots(edge, directory)
+        edge.configure(
+            fingerprint=fingerprint,
+            skip_up_to=skip_up_to,
+            start_index=0 if made is None else self._closed[0].last_index if self._closed else edge.first_index,
+            backlog_limit_ns=round(config.call_timeout_s * (1 if made is None else BACKLOG_SHARE) * 1e9),
+            has_own_start=made is None,
+        )
+        self._rollbacks = Rollbacks(machine, member=self._member, skip_up_to=skip_up_to)
+        self.snapshots = SnapshotTaker(edge, machine, config, member=self._member)
+        if skip_up_to > edge.first_index:
+            logger.warning(
+                "member %d runs with skip_failing_up_to=%d: a command up to that index is dropped if it raises, "
+                "although it may have been acknowledged. Remove the setting once the group serves again",
+                self._member,
+                skip_up_to,
+                extra={"event": "skipping_allowed", "member": self._member},
+            )
+
+    def start(self) -> None:
+        """Give the machine its state, and start its thread. The host is already running."""
+        made, machine, lifecycle = self._object, self._machine, self._lifecycle
+        if made is not None and self._reach is not None:
+            made.open(self._reach, self._member)
+            lifecycle.at_end(made.close)
+        start = start_machine(machine, self._edge, self._directory, self._closed, sync=self._sync)
+        self.guard = guard = GuardedMachine(
+            machine.machine,
+            start.snapshot_index,
+            applied=self._core.applied,
+            lifecycle=lifecycle,
+            config=self._config,
+            member=self._member,
+        )
+        pump = ApplyPump(
+            self._edge,
+            lifecycle,
+            machine,
+            guard,
+            start=start,
+            history=self._history,
+            rollbacks=self._rollbacks,
+            snapshots=self.snapshots,
+            config=self._config,
+            member=self._member,
+        )
+        lifecycle.at_end(guard.changes.notify)
+        lifecycle.last_step(
+            lifecycle.pump("tenure-apply", pump.run),
+            partial(self._finish, pump, start.closed_index),
+            needs_reserve=made is not None and self._config.snapshot_every != 0,
+        )
+
+    def _finish(self, pump: ApplyPump, loaded_index: int, left_s: Callable[[], float] | None) -> None:
+        """The host and the pump have ended, and the directory is still locked. `left_s` is None at a forced stop."""
+        index, term = pump.position
+        self._history.store_passed(index)
+        gauges = self._core.gauges()
+        is_sound = self.guard.is_whole and failure_name(gauges["failed"]) is None
+        if left_s and is_sound and self._config.snapshot_every and index > max(loaded_index, gauges["snapshot_index"]):
+            where = (self._directory, index, term, self._history.fingerprint)
+            store = partial(closing_snapshots.write, *where, loaded_index=loaded_index, sync=self._sync)
+            self.snapshots.take_at_close(store, left_s)
+
+    def notices(self) -> tuple[Notice, ...]:
+        """Return the problems of the machine."""
+        return (*self._rollbacks.notices(), *self.snapshots.notices())
+
+
+def reach_of(machine: object, member: int) -> Reach | None:
+    """The walk meets arbitrary objects, and its failure must not keep a member from starting."""
+    try:
+        return Reach(machine)
+    except Exception:
+        logger.exception("member %d: the code of its state machine has no fingerprint, and counts as changed", member)
+        return None

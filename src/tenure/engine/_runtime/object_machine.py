@@ -1,0 +1,58 @@
+"""`ObjectMachine`: what an engine needs from the machine around a user's object, beyond the public protocols."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure.engine._runtime.fingerprint import Reach
+    from tenure.machine import Command
+
+__all__ = ["ObjectMachine"]
+
+
+class ObjectMachine(ABC):
+    """The base of the machine of `tenure.replicated`.
+
+    All its readers take the lock, its initial values travel through the log, and its snapshots can be loaded on trial.
+
+    Attributes:
+        owner: the user's object, which the functions of `read` receive.
+    """
+
+    owner: object
+
+    @abstractmethod
+    def open(self, reach: Reach, member_id: int) -> None:
+        """An engine begins to use the machine."""
+
+    @abstractmethod
+    def close(self) -> None:
+        """The engine has stopped."""
+
+    @abstractmethod
+    def name_of(self, command: Command) -> str | None:
+        """Name the method that a command calls, for messages. None if it is no call."""
+
+    @abstractmethod
+    def remedy_for(self, command: Command, error: BaseException) -> str:
+        """Say how to avoid the rollback that `error` has caused."""
+
+    @abstractmethod
+    def snapshot_to_check(self) -> tuple[list[bytes], Callable[[], None]]:
+        """Return a snapshot, and a function that raises if it cannot be loaded. Any thread may call the function."""
+
+    @abstractmethod
+    def closing_snapshot(self, check_time: Callable[[], None]) -> list[bytes] | None:
+        """Return a snapshot; None if it would lack state that a replay gives. Calls `check_time` every so often."""
+
+    @abstractmethod
+    def admitting_readers(self) -> None:
+        """The apply thread is about to let readers in."""
+
+    @abstractmethod
+    def check_readers(self) -> None:
+        """Report if the state has changed since `admitting_readers`."""

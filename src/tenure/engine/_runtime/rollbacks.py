@@ -1,0 +1,115 @@
+"""`Rollbacks`: explains the commands for which a Python state machine raised, and measures what undoing them costs."""
+
+from __future__ import annotations
+
+import collections
+import time
+from typing import TYPE_CHECKING
+
+from tenure._process.clock import now_s
+from tenure._process.fork_gate import get_logger
+from tenure.engine._runtime.object_machine import ObjectMachine
+from tenure.engine.protocol import Notice
+from tenure.machine import text_of
+
+if TYPE_CHECKING:
+    from tenure.machine import CheckedMachine, Command
+
+__all__ = ["Rollbacks", "is_from_environment", "summary_of"]
+
+logger = get_logger("tenure.engine")
+
+FROM_ENVIRONMENT = (MemoryError, RecursionError, ImportError, OSError)
+MAX_MESSAGE_CHARACTERS = 500
+MIN_REPLAY_S = 0.02  # below this, a snapshot would cost more in syncs than it saves
+WINDOW_S, NOTICE_SHARE = 10.0, 0.2  # the notice shows while several rollbacks took this share of the recent time
+
+
+def is_from_environment(error: BaseException) -> bool:
+    """Whether the same code might not have raised `error` for the same command, in another process."""
+    return isinstance(error, FROM_ENVIRONMENT) or isinstance(error.__cause__, FROM_ENVIRONMENT)
+
+
+def summary_of(error: BaseException) -> str:
+    """Return an exception's class and the beginning of its message."""
+    return f"{type(error).__name__}: {text_of(error)[:MAX_MESSAGE_CHARACTERS]}".removesuffix(": ")
+
+
+class Rollbacks:
+    """The apply thread uses it. Any thread may call `notices`.
+
+    Attributes:
+        undecided_index: the last command that raised, until it is skipped; 0 if none.
+    """
+
+    def __init__(self, machine: CheckedMachine, *, member: int, skip_up_to: int) -> None:
+        self._machine = machine
+        self._member = member
+        self._skip_up_to = skip_up_to
+        self._name = self._explanation = self._exception_name = ""
+        self._began_s = self._replay_began_s = 0.0
+        self._recent: collections.deque[tuple[float, float]] = collections.deque(maxlen=4096)  # beginning, end
+        self.undecided_index = 0
+        self._replay_s = 0.0  # the processor time of all replays since the last snapshot
+
+    def raised(self, command: Command, error: BaseException) -> None:
+        """Log the exception, and keep its description for the caller."""
+        machine, member = self._machine.machine, self._member
+        if isinstance(machine, ObjectMachine):
+            self._name = machine.name_of(command) or type(machine.owner).__name__
+            remedy = machine.remedy_for(command, error)
+        else:
+            self._name, remedy = self._machine.name, "To reject a command, raise Refused before the first change"
+        self._exception_name = type(error).__name__
+        self._explanation = f"{self._name} raised {summary_of(error)}. {remedy}"
+        self.undecided_index, self._began_s = command.index, now_s()
+        logger.error(
+            "member %d: %s raised an exception for the command at index %d; all members skip it, unless a leader "
+            "has already applied it",
+            member,
+            self._name,
+            command.index,
+            exc_info=error,
+            extra={"event": "command_failed", "member": member, "index": command.index},
+        )
+
+    def restored(self) -> None:
+        """The replay of a rollback begins."""
+        self._replay_began_s = time.thread_time()
+
+    def snapshot_begins(self) -> None:
+        """Later rollbacks will not replay what is applied now."""
+        self._replay_s = self._replay_began_s = 0.0
+
+    def wants_snapshot(self, snapshot_s: float) -> bool:
+        """Whether replays have cost more than a snapshot does. So both together cost at most twice the least."""
+        return self._replay_s > max(MIN_REPLAY_S, snapshot_s)
+
+    def skipped(self) -> bytes:
+        """Log that the undecided command is skipped. Returns the description for its caller."""
+        if self._replay_began_s:
+            self._replay_s += time.thread_time() - self._replay_began_s
+            self._replay_began_s = 0.0
+        self._recent.append((self._began_s, now_s()))
+        index, self.undecided_index = self.undecided_index, 0
+        logger.warning(
+            "member %d: the command at index %d is skipped for good%s",
+            self._member,
+            index,
+            ", as skip_failing_up_to allows; it may have been acknowledged" if index <= self._skip_up_to else "",
+            extra={"event": "command_skipped", "member": self._member, "index": index},
+        )
+        return self._explanation.encode(errors="backslashreplace")
+
+    def notices(self) -> tuple[Notice, ...]:
+        """The message leaves out that of the exception, since anyone who may see the status can read it."""
+        since_s = now_s() - WINDOW_S
+        spans = [ended_s - began_s for began_s, ended_s in self._recent.copy() if ended_s > since_s]
+        if len(spans) <= 1 or sum(spans) < NOTICE_SHARE * WINDOW_S:
+            return ()
+        message = (
+            f"member {self._member} has rolled back {len(spans)} commands in {WINDOW_S:g} s, and other calls wait or "
+            f"are refused meanwhile. Last, {self._name} raised {self._exception_name}: stop such calls, or reject them "
+            "before the first change, by Refused or by an exception that @command(raises=...) declares"
+        )
+        return (Notice("rollbacks", (self._member,), message),)

@@ -1,0 +1,152 @@
+"""`SnapshotTaker`: takes the snapshots of a Python state machine, at the host's request and when the member closes.
+
+The snapshot of a replicated object is loaded once before the host may write it. A thread of its own does that, while
+commands are applied again. The host asks for no other snapshot meanwhile.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._process.fork_gate import get_logger
+from tenure.config import UsualValue
+from tenure.engine._runtime.greenlets import new_thread
+from tenure.engine._runtime.object_machine import ObjectMachine
+from tenure.engine._runtime.rollbacks import summary_of
+from tenure.engine.protocol import Notice
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._host.python.machine_edge import MachineEdge
+    from tenure.config import Config
+    from tenure.machine import CheckedMachine
+
+__all__ = ["SnapshotFailure", "SnapshotTaker"]
+
+logger = get_logger("tenure.engine")
+
+REST_FACTOR = 5  # times a snapshot's processor time, until the next one
+FIRST_RETRY_S, LONGEST_RETRY_S = 2.0, 3600.0
+CLOSING_SHARE = 0.75  # of the time that is left for closing; the rest is for the file
+
+
+class SnapshotFailure(NamedTuple):
+    """`is_lasting`: the state itself is the cause, so waiting does not help."""
+
+    last_index: int
+    message: str
+    is_lasting: bool
+
+
+class OutOfTime(BaseException):
+    """Ends a snapshot. It is no `Exception`, so that it passes the user's own `__getstate__`."""
+
+
+class SnapshotTaker:
+    """The apply thread calls `take`, and the closing thread `take_at_close`. Any thread may read the attributes.
+
+    Attributes:
+        failure: of the last snapshot, if that has failed. Each failure is a new object.
+        cost_s: the processor time of the last snapshot, with its loading.
+    """
+
+    def __init__(self, edge: MachineEdge, machine: CheckedMachine, config: Config, *, member: int) -> None:
+        self._edge = edge
+        self._machine = machine
+        self._config = config
+        self._member = member
+        self._dump_s = 0.0
+        self._retry_s = FIRST_RETRY_S
+        self.failure: SnapshotFailure | None = None
+        self.cost_s = 0.0
+
+    def take(self, index: int) -> None:
+        """Hand the host the state, which has reached `index`."""
+        machine, began_s = self._machine.machine, time.thread_time()
+        check: Callable[[], None] | None = None
+        try:
+            if isinstance(machine, ObjectMachine):
+                pieces, check = machine.snapshot_to_check()
+            else:
+                pieces = self._machine.snapshot()
+        except BaseException as error:  # noqa: BLE001 - the log is complete without a snapshot
+            self.cost_s = time.thread_time() - began_s
+            self._edge.dumped(index, None)
+            self._failed(index, "written", error)
+            return
+        self._edge.dumped(index, pieces, check is not None)
+        self._dump_s = time.thread_time() - began_s
+        if check is None:
+            self.failure = None
+            return
+        try:
+            new_thread("tenure-snapshot-check", lambda: self._check(index, check)).start()
+        except RuntimeError:  # out of threads
+            self._check(index, check)
+
+    def _check(self, index: int, check: Callable[[], None]) -> None:
+        began_s = time.thread_time()
+        try:
+            try:
+                check()
+            finally:
+                self.cost_s = self._dump_s + time.thread_time() - began_s
+        except BaseException as error:  # noqa: BLE001 - the host must get an answer
+            self._failed(index, "loaded", error)
+            return
+        self.failure, self._retry_s = None, FIRST_RETRY_S
+        is_spaced = isinstance(self._config.snapshot_every, UsualValue)
+        self._edge.checked(index, True, round(REST_FACTOR * self.cost_s * 1e9) if is_spaced else 0)
+
+    def _failed(self, index: int, step: str, error: BaseException) -> None:
+        machine, name = self._machine.machine, self._machine.name
+        remedy = "correct its method snapshot"
+        if is_object := isinstance(machine, ObjectMachine):
+            name = type(machine.owner).__name__
+            remedy = "remove by a command what pickle cannot handle, or give its class __reduce__"
+            self._edge.checked(index, False, round(max(self._retry_s, REST_FACTOR * self.cost_s) * 1e9))
+            self._retry_s = min(2 * self._retry_s, LONGEST_RETRY_S)
+        message = (
+            f"member {self._member}: {name} took no snapshot, since it cannot be {step} ({summary_of(error)}). "
+            f"No command is lost, but the log grows: {remedy}"
+        )
+        about = {"event": "snapshot_failed", "member": self._member, "index": index}
+        logger.error("%s", message, exc_info=error, extra=about)
+        self.failure = SnapshotFailure(index, message, is_object)
+
+    def notices(self) -> tuple[Notice, ...]:
+        """Return the notice of a member whose last snapshot has failed."""
+        failure = self.failure
+        return () if failure is None else (Notice("snapshot_failed", (self._member,), failure.message),)
+
+    def take_at_close(
+        self, store: Callable[[list[bytes], Callable[[], None]], None], left_s: Callable[[], float]
+    ) -> None:
+        """Pass a snapshot of a replicated object to `store`, if one can be taken in the time that is left."""
+        machine = self._machine.machine
+        if not isinstance(machine, ObjectMachine):
+            return
+        reserve_s = (1 - CLOSING_SHARE) * left_s()
+
+        def check_time(needed_s: float = 0.0) -> None:
+            if left_s() <= reserve_s + needed_s:
+                raise OutOfTime
+
+        try:
+            check_time(self._dump_s)
+            if (pieces := machine.closing_snapshot(check_time)) is not None:
+                store(pieces, lambda: check_time(-reserve_s))
+                return
+            why = "it would lack a class attribute or a global"
+        except OutOfTime:
+            why = "it does not fit into the timeout of close, which is shutdown_timeout_s by default"
+        except Exception as error:  # noqa: BLE001 - the log is complete without it
+            why = summary_of(error)
+        logger.warning(
+            "member %d closes without a snapshot (%s), so its next start runs the calls since the last one again",
+            self._member,
+            why,
+            extra={"event": "closed_without_snapshot", "member": self._member},
+        )

@@ -1,0 +1,65 @@
+"""`StateChanges`: threads, greenlets and tasks wait for a state machine's next state.
+
+The apply thread notifies after every batch. So it wakes each event loop once, however many tasks wait there, and not
+again until one of them waits anew.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING
+
+from tenure._process.waiting import Notifier
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+__all__ = ["StateChanges"]
+
+LONGEST_SLEEP_S = 3600.0
+
+
+class StateChanges:
+    """Any thread."""
+
+    def __init__(self) -> None:
+        self._threads = Notifier()
+        self._tasks: dict[asyncio.AbstractEventLoop, set[asyncio.Future[None]]] = {}  # a set is used only in its loop
+        self._is_used = False
+
+    def notify(self) -> None:
+        """Make all that wait check their conditions."""
+        if not self._is_used:
+            return
+        self._threads.notify()
+        for loop in list(self._tasks):
+            with contextlib.suppress(KeyError, RuntimeError):  # another thread was first, or the loop is closed
+                loop.call_soon_threadsafe(wake, self._tasks.pop(loop))
+
+    def wait(self, condition: Callable[[], object], limit_s: float) -> None:
+        """Block until `condition()` is true, or for at most `limit_s`."""
+        self._is_used = True
+        self._threads.wait_for(condition, limit_s)
+
+    async def wait_async(self, condition: Callable[[], object], limit_s: float) -> None:
+        """Like `wait`, but it may return earlier."""
+        self._is_used = True
+        loop = asyncio.get_running_loop()
+        woken, waiting = loop.create_future(), self._tasks.setdefault(loop, set())
+        waiting.add(woken)
+        timer = loop.call_later(min(limit_s, LONGEST_SLEEP_S), wake, (woken,))
+        try:
+            if not condition():
+                await woken
+        finally:
+            timer.cancel()
+            waiting.discard(woken)
+            if not waiting and self._tasks.get(loop) is waiting:  # an ended loop must not stay referenced
+                self._tasks.pop(loop, None)
+
+
+def wake(futures: Iterable[asyncio.Future[None]]) -> None:
+    for future in futures:
+        if not future.done():
+            future.set_result(None)

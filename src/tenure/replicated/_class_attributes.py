@@ -1,0 +1,227 @@
+"""`ClassAttributes`: state that commands keep in the user's class or its bases, and not in the object.
+
+An attribute is state once it differs from what it was when the member opened. Only snapshots, restores and the close
+compare that. An attribute that nothing has changed is a constant, which a deployment may change.
+
+A class belongs to the whole process. If several members use it at once, its attributes cannot be replicated. Neither
+can those of other classes, or the globals of a module, which callers may change as well. A change of these is only
+reported.
+"""
+
+from __future__ import annotations
+
+import enum
+import itertools
+import logging
+import threading
+import weakref
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+
+from tenure._process.fork_gate import get_logger
+from tenure._process.forks import PerProcess
+from tenure.engine._runtime.fingerprint import SCALARS, is_special
+from tenure.replicated._lengths import CONTAINERS, LENGTHS
+from tenure.replicated._pickling import Writer
+from tenure.replicated._unpickling import loads
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure.engine._runtime.fingerprint import Reach
+
+__all__ = ["ClassAttributes", "Stored"]
+
+logger = get_logger("tenure.replicated")
+
+Key: TypeAlias = tuple[Any, str]  # a class or a module, and a name
+# By the name of the class, "" for the object's own, and the attribute's. Each value is in a tuple, which is empty if
+# the attribute was deleted.
+Stored: TypeAlias = dict[tuple[str, str], tuple[object, ...]]
+
+MISSING = object()
+FRAMES_AT_CLOSE = 16  # of 64 KiB; a close does not compare a larger attribute
+SHARED = "several members in this process share the class"
+
+open_ones = PerProcess(weakref.WeakSet["ClassAttributes"])
+opening = PerProcess(threading.RLock)
+# What closed members have changed: the value that each left, and how the attribute began.
+left_behind: weakref.WeakKeyDictionary[type, dict[str, tuple[object, Sample]]] = weakref.WeakKeyDictionary()
+
+
+class Sample(NamedTuple):
+    """A value at one time. `data` is its pickle. Where there is none, `outline` shows at least some changes."""
+
+    value: object
+    data: bytes | None
+    outline: object
+
+
+ABSENT = Sample(MISSING, b"", None)
+
+
+class TooLarge(BaseException):
+    """Ends a comparison. It is no `Exception`, so that it does not count as a failure of pickle."""
+
+
+def limit_of_frames() -> Callable[[], None]:
+    frames = itertools.count()
+
+    def check() -> None:
+        if next(frames) >= FRAMES_AT_CLOSE:
+            raise TooLarge
+
+    return check
+
+
+def is_data(name: str, value: object) -> bool:
+    return not is_special(name) and not hasattr(type(value), "__get__") and not issubclass(type(value), type)
+
+
+def outline_of(value: Any) -> object:
+    if type(value) in SCALARS or type(value) is itertools.count:
+        return hex(value) if type(value) is int else repr(value)
+    return len(value) if issubclass(type(value), CONTAINERS) and type(value).__len__ in LENGTHS else None
+
+
+class ClassAttributes:
+    """The attributes of one member's classes. One thread at a time uses it."""
+
+    def __init__(self, owner: object, reach: Reach, member_id: int) -> None:
+        """Note the present values, after undoing what closed members have left."""
+        self._owner = owner
+        self._assigned = None if reach.assigns_by_text else set(reach.assigned)  # None: any name
+        self._member_id = member_id
+        self._own = [cls for cls in type(owner).__mro__ if cls in reach.classes]
+        self._others = [cls for cls in reach.classes if cls not in self._own and not issubclass(cls, enum.Enum)]
+        self._globals = (*reach.counters, *reach.containers)
+        self._maybe_caches = reach.containers
+        self._shared: set[type] = set()
+        self._reported: set[Key] = set()
+        with opening.get():
+            for other in open_ones.get():
+                self._shared |= (common := set(self._own).intersection(other._own))
+                other._shared |= common
+            open_ones.get().add(self)
+            for cls in set(self._own) - self._shared:
+                for name, (left, initial) in left_behind.pop(cls, {}).items():
+                    if vars(cls).get(name, MISSING) is left:
+                        self._reset((cls, name), initial)
+            self._initial = {key: self._sample(key) for key in self._keys()}
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether snapshots lack no change that is likely to be state."""
+        return self._reported <= self._maybe_caches
+
+    def _keys(self) -> list[Key]:
+        classes = (*self._own, *self._others)
+        keys = [(cls, name) for cls in classes for name, value in dict(vars(cls)).items() if is_data(name, value)]
+        return [*keys, *self._globals]
+
+    def _sample(self, key: Key, between_frames: Callable[[], None] | None = None) -> Sample:
+        value = vars(key[0]).get(key[1], MISSING)
+        if value is MISSING:
+            return ABSENT
+        try:
+            data = Writer(self._owner, between_frames).dumps(value) if key[0] in self._own else None
+        except Exception:  # noqa: BLE001 - a lock, a connection
+            data = None
+        return Sample(value, data, outline_of(value) if data is None else None)
+
+    def _all_keys(self) -> list[Key]:
+        return list(dict.fromkeys((*self._initial, *self._keys())))
+
+    def _change(self, key: Key, between_frames: Callable[[], None] | None) -> Sample | None:
+        """Return the attribute's value if that differs from the initial one."""
+        initial, now = self._initial.get(key, ABSENT), self._sample(key, between_frames)
+        if now.value is not initial.value and self._assigned is not None and key[1] not in self._assigned:
+            self._initial[key] = now  # no command can have assigned it, so the program has set a constant
+            return None
+        return None if (now.data, now.outline) == (initial.data, initial.outline) else now
+
+    def _replicable_changes(self, between_frames: Callable[[], None] | None = None) -> list[tuple[Key, Sample]]:
+        changes = [(key, self._change(key, between_frames)) for key in self._all_keys()]
+        return [(key, now) for key, now in changes if now is not None and self._is_replicable(key, now)]
+
+    def _is_replicable(self, key: Key, now: Sample) -> bool:
+        """Report a change that is not."""
+        if key[0] not in self._own:
+            self._report(key, f"only {type(self._owner).__name__} and its bases are replicated")
+        elif key[0] in self._shared:
+            self._report(key, SHARED)
+        elif now.data is None or self._initial.get(key, ABSENT).data is None:
+            self._report(key, "pickle cannot write it")
+        else:
+            return True
+        return False
+
+    def _report(self, key: Key, why: str) -> None:
+        if key not in self._reported:
+            self._reported.add(key)
+            logger.log(
+                logging.WARNING if key in self._maybe_caches else logging.ERROR,
+                "member %d: the %s %s.%s has changed, but %s. So snapshots lack it, and rollbacks do not "
+                "undo it: if it is state, set it in %s.__init__, as an attribute of the object",
+                self._member_id,
+                "class attribute" if isinstance(key[0], type) else "global",
+                key[0].__qualname__ if isinstance(key[0], type) else key[0].__name__,
+                key[1],
+                why,
+                type(self._owner).__name__,
+                extra={"event": "class_attribute", "member": self._member_id},
+            )
+
+    def changed(self, between_frames: Callable[[], None] | None) -> Stored:
+        """Return the attributes that are state. `between_frames` is that of `Writer`."""
+        stored: Stored = {}
+        for (cls, name), now in self._replicable_changes(between_frames):
+            is_added = cls is type(self._owner) and self._initial.get((cls, name), ABSENT) is ABSENT
+            stored["" if is_added else cls.__qualname__, name] = () if now is ABSENT else (now.value,)
+        return stored
+
+    def restore(self, stored: Stored) -> None:
+        """Set the attributes to a result of `changed`, and the others to their initial values."""
+        for key, _ in self._replicable_changes():
+            self._reset(key, self._initial.get(key, ABSENT))
+            self._initial[key] = self._sample(key)  # a copy may pickle differently, as a set does
+        for (class_name, name), values in stored.items():
+            key = (self._class_of(class_name, name), name)
+            if key[0] in self._shared:
+                self._report(key, SHARED)
+                continue
+            if self._assigned is not None:
+                self._assigned.add(name)
+            if values:
+                setattr(*key, values[0])
+            elif name in vars(key[0]):
+                delattr(*key)
+
+    def _class_of(self, class_name: str, name: str) -> type:
+        """A later version may have renamed the class, or moved the attribute."""
+        declaring = [cls for cls in self._own if class_name and self._initial.get((cls, name), ABSENT) is not ABSENT]
+        named = [cls for cls in declaring or self._own if cls.__qualname__ == class_name]
+        return (*named, *declaring, type(self._owner))[0]
+
+    def _reset(self, key: Key, initial: Sample) -> None:
+        if initial is ABSENT:
+            if key[1] in vars(key[0]):
+                delattr(*key)
+        elif initial.data is not None:
+            setattr(*key, loads(initial.data, self._owner))
+
+    def close(self) -> None:
+        """Leave the values as they are, for the next member that this process opens to undo."""
+        with opening.get():
+            open_ones.get().discard(self)
+            for key in self._all_keys():
+                try:
+                    if (now := self._change(key, limit_of_frames())) is None:
+                        continue
+                    self._is_replicable(key, now)
+                except TooLarge:  # it counts as changed
+                    pass
+                cls, name = key
+                if cls in self._own:
+                    left = left_behind.setdefault(cls, {})
+                    initial = left[name][1] if name in left else self._initial.get(key, ABSENT)
+                    left[name] = (vars(cls).get(name, MISSING), initial)

@@ -1,0 +1,160 @@
+"""The bytes of a call's answer. The first one tells a result from a refusal and from a declared exception.
+
+An exception may have any constructor, so its attributes are sent, each by itself: a bad one spoils no other. An answer
+goes only to its caller, so release 3dd9f532 never reads a declared exception.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import pickle
+import types
+from typing import TYPE_CHECKING, Any
+
+from tenure._process.signals import is_from_signal_handler
+from tenure.errors import OutcomeUnknown, Refused
+from tenure.machine import refusal_from_bytes, refusal_to_bytes, text_of
+from tenure.replicated._answers import FORGOTTEN
+from tenure.replicated._commands import NEVER_DECLARED
+from tenure.replicated._fields import name_of
+from tenure.replicated._pickling import dumps, exception_state, plain_dumps
+from tenure.replicated._unpickling import Reader, loads
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from tenure.replicated._commands import Declared
+    from tenure.replicated._fields import ClassName
+
+__all__ = ["CANCELLED", "encode_exception", "encode_refusal", "is_declared", "result_of"]
+
+RESULT, REFUSAL, EXCEPTION = pickle.PROTO[0], ord("!"), ord("E")  # a result is a bare pickle
+CANCELLED = b"x"
+SCRIPTS = ("__main__", "__mp_main__")  # another member may import the same file under its name
+
+
+class IgnoringErrors(contextlib.AbstractContextManager[None]):
+    """Suppresses what an object's own code or pickle raises, but not the exception of a signal handler."""
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> bool:
+        return isinstance(error, Exception) and not is_from_signal_handler(error)
+
+
+ignoring_errors = IgnoringErrors()
+
+
+def is_named(cls: type, name: ClassName) -> bool:
+    module, qualified = name
+    return cls.__qualname__ == qualified and (
+        cls.__module__ == module or module in SCRIPTS or cls.__module__ in SCRIPTS
+    )
+
+
+def is_declared(error: Exception, names: Iterable[ClassName]) -> bool:
+    """Whether `error` is of one of the classes that a call has declared.
+
+    A class that was moved counts if its name stays.
+    """
+    if isinstance(error, NEVER_DECLARED):
+        return False
+    for name in names:
+        if any(is_named(base, name) for base in type(error).__mro__):
+            return True
+        with ignoring_errors:
+            if isinstance(error, Reader().find(*name)):
+                return True
+    return False
+
+
+def pickled_each(values: dict[str, Any]) -> dict[str, bytes]:
+    fields = {}
+    for name, value in values.items():
+        with ignoring_errors:  # an answer must not cause a rollback
+            fields[name] = dumps(value)
+    return fields
+
+
+def set_each(error: BaseException, fields: dict[str, bytes]) -> None:
+    for name, data in fields.items():
+        with ignoring_errors:
+            object.__setattr__(error, name, loads(data))  # it may be a frozen dataclass
+
+
+def encode_refusal(refusal: Refused) -> bytes:
+    """Return the answer of a command that has raised `refusal`."""
+    fields = pickled_each({"__class__": type(refusal), **exception_state(refusal)})
+    return bytes([REFUSAL]) + plain_dumps((fields, refusal_to_bytes(refusal)))
+
+
+def decode_refusal(answer: bytes) -> Refused:
+    """The plain form stands in for the class, the message and the details where those cannot be unpickled."""
+    fields, text = pickle.loads(answer[1:])
+    plain = refusal_from_bytes(text)
+    with ignoring_errors:  # also if only a later version has the class
+        cls = loads(fields.pop("__class__"))
+        refusal: Refused = cls.__new__(cls)
+        object.__setattr__(refusal, "args", plain.args)
+        vars(refusal).update(details=plain.details)
+        set_each(refusal, fields)
+        return refusal
+    return plain
+
+
+def encode_exception(error: Exception) -> bytes:
+    """Return the answer of a command that has raised a declared exception."""
+    fields = pickled_each(exception_state(error))
+    reduce = type(error).__reduce__
+    if isinstance(reduce, types.FunctionType) or getattr(reduce, "__objclass__", object).__module__ != "builtins":
+        fields |= pickled_each({"": error})  # it pickles itself
+    classes = [name_of(base) for base in type(error).__mro__ if issubclass(base, Exception)]
+    return bytes([EXCEPTION]) + plain_dumps((classes, text_of(error), fields))
+
+
+def decode_exception(answer: bytes, declared: Declared) -> Exception:
+    """The nearest base stands in for a class that this member lacks, and the message for unreadable arguments."""
+    names, message, fields = pickle.loads(answer[1:])
+    if "" in fields:
+        with ignoring_errors:
+            whole: Exception = loads(fields.pop(""))
+            return whole
+    arguments = (message,)
+    with ignoring_errors:
+        arguments = loads(fields.pop("args"))
+    for cls in classes_named(names, declared):
+        for base in cls.__mro__[:-1]:  # the class's own `__new__` may want other arguments
+            with ignoring_errors:
+                error: Exception = base.__new__(cls, *arguments)
+                object.__setattr__(error, "args", arguments)
+                set_each(error, fields)
+                return error
+    raise AssertionError("Exception itself is always found")
+
+
+def classes_named(names: list[ClassName], declared: Declared) -> Iterator[Any]:
+    for name in names:
+        found = next((cls for cls in declared if is_named(cls, name)), None)
+        if found is None:
+            with ignoring_errors:
+                found = Reader().find(*name)
+        if isinstance(found, type) and issubclass(found, Exception):
+            yield found
+
+
+def result_of(answer: bytes, declared: Declared = ()) -> Any:
+    """Return the result in an answer, or raise its error. `declared` has the classes that the call has declared."""
+    if answer[0] == RESULT:
+        try:
+            return loads(answer)
+        except Exception as error:
+            if is_from_signal_handler(error):
+                raise
+            raise OutcomeUnknown(f"the command took effect, but its result cannot be unpickled: {error}") from error
+    if answer[0] == REFUSAL:
+        raise decode_refusal(answer)
+    if answer[0] == EXCEPTION:
+        raise decode_exception(answer, declared)
+    assert answer == FORGOTTEN
+    raise OutcomeUnknown(
+        "the call is too old for the table of answers, or its result too large: it may have taken effect, but does not "
+        "run again"
+    )

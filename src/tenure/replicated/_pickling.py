@@ -1,0 +1,149 @@
+"""Writes pickles without waiting for an import, and without keeping other threads from running.
+
+For each class, pickle imports its module, and waits while another thread is still running that module. That thread may
+in turn wait for a call. pickle uses the `__import__` of the function that calls it, so this module has one of its own.
+"""
+
+from __future__ import annotations
+
+import builtins
+import copyreg
+import io
+import operator
+import pickle
+import sys
+import types
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from tenure.replicated._appendix import CLASS_ATTRIBUTES, FIELDS, PROTOCOL, appendix
+from tenure.replicated._fields import layouts_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+__all__ = ["OWNER_NAME", "Writer", "dumps", "exception_state", "plain_dumps", "replicated_object"]
+
+
+def import_without_waiting(name: str, *arguments: Any) -> object:
+    return sys.modules.get(name) or builtins.__import__(name, *arguments)
+
+
+globals()["__builtins__"] = {**vars(builtins), "__import__": import_without_waiting}
+
+reduce_as_usual = operator.methodcaller("__reduce_ex__", PROTOCOL)
+ATOMS = frozenset({type(None), bool, int, float, str, bytes})
+
+
+def replicated_object() -> NoReturn:
+    """Stands for the user's object in pickles, which name this function. `Reader` replaces it."""
+    raise pickle.UnpicklingError("this pickle is a part of a replicated object")
+
+
+# Stored pickles have this name, and `_attributes.py` keeps it importable.
+replicated_object.__module__ = "tenure.replicated._attributes"
+OWNER_NAME = (replicated_object.__module__, replicated_object.__name__)
+
+
+def plain_dumps(value: object) -> bytes:
+    """Return what `pickle.dumps` does."""
+    return pickle.dumps(value, PROTOCOL)
+
+
+def dumps(value: object, owner: object = None) -> bytes:
+    """Return a pickle with its appendix. References to `owner` name no class."""
+    if type(value) in ATOMS:
+        return pickle.dumps(value, PROTOCOL)
+    return Writer(owner).dumps(value)
+
+
+class Reducers(dict[type, "Callable[[Any], Any]"]):
+    """A dispatch table that learns each class once. Its keys are then the classes of all objects in the pickle."""
+
+    __slots__ = ()
+
+    def __missing__(self, cls: type) -> Callable[[Any], Any]:
+        if issubclass(cls, type):  # the object is a class, which pickle stores by name
+            raise KeyError(cls)
+        usual = reduce_exception if has_own_constructor(cls) else reduce_as_usual
+        reduce = self[cls] = copyreg.dispatch_table.get(cls, usual)
+        return reduce
+
+
+class Writer:
+    """Writes one pickle. The stream is written in Python, which lets other threads run between two frames."""
+
+    def __init__(self, owner: object = None, between_frames: Callable[[], None] | None = None) -> None:
+        self._stream = io.BytesIO()
+        self.between_frames = between_frames
+        self._reducers = Reducers()
+        self._is_owner_copied = False
+        self._owner = owner
+
+    @property
+    def classes(self) -> Iterable[type]:
+        """The classes of the objects that were written, without built-in ones and the owner."""
+        return [cls for cls in self._reducers if cls is not type(self._owner) or self._is_owner_copied]
+
+    def write(self, data: Any) -> None:
+        """For pickle."""
+        self._stream.write(data)
+        if self.between_frames is not None:
+            self.between_frames()
+
+    def dumps(self, value: object, class_attributes: object = None) -> bytes:
+        """`class_attributes` become a second pickle, which may share objects with the first."""
+        pickler = pickle.Pickler(self, PROTOCOL)
+        pickler.dispatch_table = self._reducers
+        if self._owner is not None:
+            self._reducers[type(self._owner)] = self._reduce_owner
+        try:
+            pickler.dump(value)
+            if class_attributes:
+                pickler.dump(class_attributes)
+            if self._reducers:
+                self._stream.write(
+                    appendix({FIELDS: layouts_of(self.classes), CLASS_ATTRIBUTES: bool(class_attributes)})
+                )
+            return self._stream.getvalue()  # no copy
+        finally:
+            self._stream.close()
+
+    def _reduce_owner(self, value: object) -> Any:
+        if value is self._owner:
+            return replicated_object, ()
+        self._is_owner_copied = True
+        return reduce_as_usual(value)
+
+
+def has_own_constructor(cls: type) -> bool:
+    """Whether it is an exception that pickle would rebuild by passing its message to a constructor of the user's."""
+    methods: Any = cls
+    return (
+        issubclass(cls, BaseException)
+        and isinstance(methods.__init__, types.FunctionType)
+        and not any(isinstance(one, types.FunctionType) for one in (methods.__reduce__, methods.__reduce_ex__))
+        and not isinstance(methods.__setstate__, types.FunctionType)
+    )
+
+
+def reduce_exception(error: BaseException) -> Any:
+    """Rebuild it without its constructor, by means that release 3dd9f532 has, too."""
+    state = exception_state(error)
+    has_property = any(isinstance(getattr(type(error), name, None), property) for name in state)
+    if type(error).__setattr__ is BaseException.__setattr__ and not has_property:
+        return copyreg.__newobj__, (type(error), *error.args), state  # type: ignore[attr-defined]
+    return reduce_as_usual(error)  # its state cannot be assigned, as in a frozen dataclass
+
+
+def exception_state(error: BaseException) -> dict[str, Any]:
+    """Return an exception's attributes, also those in slots and in compiled fields, such as `errno`."""
+    state: dict[str, Any] = {"args": error.args}
+    for base in type(error).__mro__:
+        is_compiled = base.__module__ == "builtins"
+        for name, member in vars(base).items():
+            if isinstance(member, types.MemberDescriptorType) and not name.startswith("__") and hasattr(error, name):
+                value = getattr(error, name)
+                # `obj` is the whole object that lacked an attribute. A group's own fields are in `args`.
+                if not is_compiled or not (value is None or name == "obj" or base is BaseExceptionGroup):
+                    state[name] = value
+    return state | vars(error)

@@ -1,0 +1,158 @@
+"""Groups in processes of their own, with members and clients of the last release that names no identities."""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import itertools
+import os
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from tests.faults.conftest import LONG
+from tests.faults.previous import full_name, previous_packages
+from tests.faults.test_groups import CALL_S, FAILURES, cluster_client
+from tests.harness.process_cluster import MemberProcess
+from tests.harness.processes import TENURE, Process
+from tests.harness.served_groups import ServedGroups
+from tests.harness.timing import FAILOVER, SHORT_PROMISES
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.groups.test_map import notices_of
+from tests.integration.groups.test_recovery import NEW, OLD, OTHER, master_port, with_successor
+from tests.integration.groups.test_redirection import KEY, listed
+from tests.integration.groups.test_tools import LONGEST, run
+
+import tenure
+from tenure.sim.history import Operation
+from tenure.sim.linearizability import Verdict, check
+
+pytestmark = [
+    pytest.mark.skipif(
+        not (LONG or "TENURE_FAULTS_PREVIOUS" in os.environ), reason="compiles another commit: make mixed"
+    ),
+    pytest.mark.uninstrumented,
+    pytest.mark.timeout(1800),  # it may wait for the compiler
+]
+
+WITHOUT_IDENTITIES = "3dd9f532"
+FORMER_CLIENT = """
+import sys, time, tenure
+store = tenure.connect(sys.argv[1], timeout=60)
+for count in range(1, 100_000):
+    assert [store.increment(key) for key in sys.argv[2:]] == [count] * len(sys.argv[2:])
+    assert int(store[sys.argv[2]]) == count
+    time.sleep(0.01)
+"""
+
+
+@pytest.fixture(scope="module")
+def former():
+    """The environment of that release's processes."""
+    return os.environ | {"PYTHONPATH": str(previous_packages(full_name(WITHOUT_IDENTITIES), commands=True))}
+
+
+class MixedGroups(ServedGroups):
+    """The members in `old` run the former release from their next start on."""
+
+    def __init__(self, folder, sizes, former, old, **options):
+        super().__init__(folder, sizes, **options)
+        self.former, self.old = former, set(old)
+
+    def launch(self, id):
+        if id not in self.old:
+            return super().launch(id)
+        command = [*TENURE, "serve", *self.arguments[id], "--until-input-ends"]
+        return MemberProcess(command, log=self.log(id), env=self.former)
+
+
+def test_a_rolling_upgrade_under_load_loses_nothing_and_splits_no_group(tmp_path, former):
+    history, done, is_over = [], collections.Counter(), threading.Event()
+
+    def work(number, client, increment, key):
+        while not is_over.wait(0.01):
+            begun, writes = time.monotonic_ns(), done[number] % 2 == 0
+            try:
+                found = increment(key) if writes else client.get(key)
+            except FAILURES:
+                if writes:
+                    history.append(Operation(number, "incr", key, 1, None, begun, None, "unknown"))
+                time.sleep(0.1)
+                continue
+            out = found if writes or found is None else str(int(found))
+            history.append(Operation(number, "incr" if writes else "get", key, None, out, begun, time.monotonic_ns()))
+            done[number] += 1
+
+    def all_progress():
+        wanted, counted = [done[number] + 20 for number in range(len(workers))], int(store.get(KEY, 0))
+        wait_until(lambda: all(done[n] >= count for n, count in enumerate(wanted)) or any(w.done() for w in workers))
+        wait_until(lambda: old_client.poll() is not None or int(store.get(KEY, 0)) > counted + 1)
+        assert old_client.poll() is None, old_client.describe()
+
+    with contextlib.ExitStack() as stack:
+        shop = stack.enter_context(MixedGroups(tmp_path, (3, 3), former, range(1, 7), config=FAILOVER))
+        store, connected = (stack.enter_context(shop.connect(timeout=one)) for one in (HANG_S, 2 * CALL_S))
+        command = [sys.executable, "-c", FORMER_CLIENT, shop.addresses(), KEY, shop.name_in(1, "former")]
+        old_client = stack.enter_context(Process(command, env=former, log=tmp_path / "client.log"))
+        clusters = [stack.enter_context(cluster_client(shop)) for _ in shop.groups]
+        pool = stack.enter_context(ThreadPoolExecutor(4))
+        stack.callback(is_over.set)
+        loads = [(connected, connected.increment, shop.name_in(group)) for group in (0, 1)]
+        loads += [(client, client.incr, shop.name_in(group)) for group, client in enumerate(clusters)]
+        workers = [pool.submit(work, number, *load) for number, load in enumerate(loads)]
+        all_progress()
+        for id in itertools.chain(*zip(*shop.groups, strict=True)):
+            assert "identity" not in shop.status(id)["layout"]
+            shop.stop(id)
+            shop.old.remove(id)
+            shop.start(id)
+            run("status", shop.address(id, "admin"), "--wait", HANG_S, *LONGEST)
+            wait_until(lambda: all(len(listed(shop, one)) == 3 for one in shop.members), "every map has all members")
+            all_progress()
+        assert len({shop.status(id)["layout"]["identity"] for id in shop.members}) == 2
+
+        removed = shop.leader_of(0)  # the former client must not get MOVED
+        run("members", "remove", removed, "--admin", shop.address(removed, "admin"), *LONGEST)
+        with shop.wire(removed) as wire:
+            wait_until(lambda: (wire.call("GET", "{b}absent") or b"").startswith(b"MOVED"))
+        first = shop.addresses([[removed, *set(shop.groups[0]) - {removed}], shop.groups[1]])
+        program = "import sys, tenure; print(tenure.connect(sys.argv[1], timeout=60).get('{b}absent'))"
+        assert subprocess.check_output([sys.executable, "-c", program, first], env=former) == b"None\n"
+        all_progress()
+    for worker in workers:
+        worker.result()
+    print(f"{len(history)} operations, {sum(one.status == 'unknown' for one in history)} with an unknown outcome")
+    report = check(history)
+    assert report.verdict is Verdict.LINEARIZABLE, report.violation
+
+
+def test_g13_after_a_recovery_a_member_that_names_no_identity_is_shunned(tmp_path, former):
+    options = {"config": SHORT_PROMISES, "front_ends": ("redis", "dynamodb")}
+    with MixedGroups(tmp_path, (1, 1), former, [OLD], **options) as shop:
+        shop.kill(OLD)
+        shop.kill(OTHER)
+        with_successor(shop)
+        shop.start_all([OLD, NEW, OTHER])
+        wait_until(lambda: master_port(shop, OTHER) == shop.port(NEW, "redis"))
+        shop.kill(NEW)
+        shop.leader_id(among=[OLD])
+        wait_until(lambda: shop.leaders_seen_by(OTHER)[0] is None and "group_split" in notices_of(shop.status(OTHER)))
+        assert master_port(shop, OTHER) == shop.port(NEW, "redis")
+        with shop.connect() as store:
+            store.get(shop.name_in(1))
+            with pytest.raises(tenure.errors.Timeout):
+                store.get(KEY, timeout=1)
+
+
+def test_founders_of_two_releases_refuse_each_other(tmp_path, former):
+    shop = MixedGroups(tmp_path, (2,), former, [2], config=SHORT_PROMISES)
+    found = ["restore", "--empty", "--after", "1000", str(shop.file), "--id"]
+    run(*found, 1)
+    subprocess.run([*TENURE, *found, "2"], env=former, check=True)
+    with contextlib.closing(shop):
+        shop.start_all()
+        wait_until(lambda: "other_group" in str([shop.status(id)["notices"] for id in shop.members]))
+        assert shop.leaders() == {}

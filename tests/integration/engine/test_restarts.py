@@ -1,0 +1,314 @@
+"""A handwritten machine across restarts: failing commands that wait in the log, and members that join later."""
+
+from __future__ import annotations
+
+import shutil
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+
+import pytest
+from tests.harness.local_cluster import CLUSTER_ID
+from tests.harness.timing import FAILOVER, SHORT_PROMISES, STABLE
+from tests.harness.waiting import HANG_S, wait_until
+
+from tenure.engine import State
+from tenure.engine._directory.recovery import recover
+from tenure.errors import CommandFailed, MemberFailed, Overloaded, StateDiverged
+
+from .ledger import GatedLedger, Ledger, PlainLedger
+from .test_machines import counters, restart, same_everywhere
+
+ERRORS = {kind.__name__: kind for kind in (KeyError, MemoryError, RecursionError, ModuleNotFoundError, PermissionError)}
+
+
+class Stuck(Ledger):
+    """`raise KIND` changes the state and raises. While `gate` is clear, it waits before that."""
+
+    def __init__(self):
+        super().__init__()
+        self.gate, self.is_moody = threading.Event(), False
+        self.gate.set()
+
+    def on_raise(self, kind):
+        self.accounts["ada"] = "half"
+        assert self.gate.wait(HANG_S)
+        raise ERRORS[kind](kind)
+
+    def on_add(self, name, amount):
+        assert not self.is_moody
+        return super().on_add(name, amount)
+
+
+class Changed(Stuck):
+    def on_later(self):
+        pass
+
+
+def stop_behind(cluster, *commands, graceful=False):
+    """Stop all members while the commands are committed, and none is decided. Returns the first one's index."""
+    leader = cluster.leading_engine()
+    machine, before = cluster.machines[leader.member_id], leader.propose(b"add ada 0").index
+    machine.gate.clear()
+    with ThreadPoolExecutor(len(commands)) as pool:
+        for number, command in enumerate(commands, 1):
+            pool.submit(leader.propose, command)
+            wait_until(lambda number=number: leader.status().commit_index == before + number)
+        for engine in sorted(cluster.engines.values(), key=lambda engine: engine is leader):
+            threading.Thread(target=engine.close, kwargs={"graceful": graceful, "timeout": 0.1}).start()
+            wait_until(lambda engine=engine: engine._lifecycle.stopped)
+        machine.gate.set()
+    cluster.stop_all()
+    return before + 1
+
+
+def start_until_stopped(cluster):
+    """Returns the error of a member."""
+    cluster.config = FAILOVER
+    cluster.start_all()
+    stopped = wait_until(lambda: [one for one in cluster.engines.values() if one.state is State.FAILED], "it goes on")
+    with pytest.raises(StateDiverged) as caught:
+        stopped[0].propose(b"add ada 1")
+    cluster.stop_all()
+    return caught.value
+
+
+@pytest.mark.parametrize("graceful", [False, True])
+@pytest.mark.parametrize("size", [1, 3])
+def test_unchanged_code_skips_the_failing_commands_that_a_stop_has_left(clusters, caplog, size, graceful):
+    cluster = clusters(size, machine=Stuck, config=SHORT_PROMISES)
+    cluster.leading_engine().propose(b"add ada 5")
+    index = stop_behind(cluster, b"raise KeyError", b"add ada 1", b"raise KeyError", graceful=graceful)
+    cluster.start_all()
+    cluster.elect(size)
+    assert same_everywhere(cluster) == {"ada": 6}
+    assert State.FAILED not in [engine.state for engine in cluster.engines.values()]
+    assert f"index {index} is skipped for good" in caplog.text
+    assert f"index {index + 2} is skipped for good" in caplog.text
+
+
+@pytest.mark.parametrize("is_recovered", [False, True])
+def test_the_fingerprint_outlasts_the_snapshots_that_replace_its_entry(clusters, is_recovered):
+    cluster = clusters(1, machine=Stuck, config=SHORT_PROMISES)
+    for _ in range(3):
+        cluster.leading_engine().propose(b"add ada 1")
+        cluster.leading_engine().take_snapshot()
+    stop_behind(cluster, b"raise KeyError")
+    name = recover(cluster.directory / "1", 1, cluster.addresses[1]).cluster_id if is_recovered else CLUSTER_ID
+    cluster.start(1, cluster_id=name)
+    assert cluster.leading_engine().status().first_index > 2
+    assert same_everywhere(cluster) == {"ada": 3}
+
+
+def test_a_member_that_got_a_snapshot_knows_the_fingerprint_too(clusters):
+    cluster = clusters(3, machine=Stuck, config=replace(SHORT_PROMISES, snapshot_every=5))
+    leader = cluster.leading_engine()
+    cluster.stop(3)
+    wait_until(lambda: leader.propose(b"add ada 0") and leader.status().first_index > 10)
+    cluster.start(3).linearizable_read()
+    assert counters(cluster.engines[3])["snapshots_installed"]
+    cluster.stop(2)  # so that the next commands are committed only once member 3 has them
+    stop_behind(cluster, b"raise KeyError")
+    cluster.start(2), cluster.start(3)
+    cluster.elect(3)
+    assert cluster.engines[3].propose(b"add ada 1").value == b"1"
+
+
+@pytest.mark.parametrize("kind", sorted(ERRORS)[1:])
+def test_an_exception_that_may_come_from_the_environment_permits_no_skip(clusters, kind):
+    cluster = clusters(1, machine=Stuck)
+    index = stop_behind(cluster, f"raise {kind}".encode())
+    assert start_until_stopped(cluster).index == index
+
+
+def test_changed_code_permits_no_skip_and_the_former_code_still_does(clusters):
+    cluster = clusters(1, machine=Stuck)
+    index = stop_behind(cluster, b"raise KeyError")
+    cluster.machine = Changed
+    assert start_until_stopped(cluster).index == index
+    cluster.machine = Stuck
+    cluster.start_all()
+    assert same_everywhere(cluster) == {"ada": 0}
+
+
+def moody():
+    """The same code, which fails for a reason that no fingerprint shows."""
+    machine = Stuck()
+    machine.is_moody = True
+    return machine
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_the_last_acknowledged_command_is_marked_at_a_close_and_when_idle(clusters, tmp_path, is_closed):
+    cluster = clusters(1, machine=Stuck)
+    index = cluster.leading_engine().propose(b"add ada 5").index
+    directory = cluster.directory / "1"
+    if not is_closed:
+        wait_until(lambda: cluster.engines[1]._runner._history._stored_passed == index)
+        shutil.copytree(directory, tmp_path / "killed")
+    cluster.stop_all()
+    if not is_closed:
+        shutil.rmtree(directory)
+        (tmp_path / "killed").rename(directory)
+    cluster.machine = moody
+    assert start_until_stopped(cluster).index == index
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_the_error_names_a_setting_that_gets_the_group_going_again(clusters, caplog, size):
+    cluster = clusters(size, machine=Stuck, config=SHORT_PROMISES)
+    cluster.leading_engine().propose(b"add ada 5")
+    index = stop_behind(cluster, b"raise KeyError", b"add ada 1", b"raise MemoryError")
+    cluster.machine = Changed
+    limit = int(str(start_until_stopped(cluster)).partition("skip_failing_up_to=")[2].partition(".")[0])
+    cluster.config = replace(SHORT_PROMISES, skip_failing_up_to=limit)
+    restart(cluster)
+    assert same_everywhere(cluster) == {"ada": 6}
+    assert (
+        f"index {index} is skipped for good, as skip_failing_up_to allows; it may have been acknowledged" in caplog.text
+    )
+    cluster.config = SHORT_PROMISES
+    restart(cluster)
+    assert same_everywhere(cluster) == {"ada": 6}
+
+
+def test_the_setting_drops_acknowledged_commands_on_all_members_and_only_up_to_its_index(clusters):
+    cluster = clusters(3, machine=Stuck, config=SHORT_PROMISES)
+    first, second = (cluster.leading_engine().propose(b"add ada 5").index for _ in range(2))
+    same_everywhere(cluster)
+    cluster.stop_all()
+    cluster.machine, cluster.config = moody, replace(FAILOVER, skip_failing_up_to=second)
+    cluster.start_all()
+    assert same_everywhere(cluster) == {}
+    assert State.FAILED not in [engine.state for engine in cluster.engines.values()]
+
+    cluster = clusters(1, machine=Stuck)
+    first, second = (cluster.leading_engine().propose(b"add ada 5").index for _ in range(2))
+    cluster.stop_all()
+    cluster.machine, cluster.config = moody, replace(STABLE, skip_failing_up_to=first)
+    engine = cluster.start(1)
+    wait_until(lambda: engine.state is State.FAILED)
+    assert counters(engine)["diverged_index"] == second
+
+
+def test_a_batch_that_stops_a_machine_without_snapshots_has_the_same_way_out(clusters):
+    class Batched(PlainLedger):
+        max_batch = 10
+
+    cluster = clusters(1, machine=Stuck)
+    stop_behind(cluster, b"raise KeyError", b"add ada 1")
+    cluster.machine = Batched
+    engine = cluster.start(1)
+    wait_until(lambda: engine.state is State.FAILED)
+    with pytest.raises(MemberFailed, match=r"skip_failing_up_to=\d+"):
+        engine.propose(b"add ada 1")
+    cluster.config = replace(STABLE, skip_failing_up_to=engine.status().last_index)
+    cluster.stop_all()
+    engine = cluster.start(1)
+    wait_until(lambda: engine.state is State.FAILED)  # it cannot roll back, so it stops once more
+    restart(cluster)
+    assert same_everywhere(cluster) == {"ada": 1}
+
+
+# ------------------------------------------------------------------------------------------------------------ rollbacks
+
+
+def test_every_member_names_the_exception(clusters):
+    for engine in clusters(3, machine=Ledger).engines.values():
+        with pytest.raises(CommandFailed, match=r"Ledger raised KeyError: 'ada'\. To reject a command, raise Refused"):
+            engine.propose(b"break ada")
+
+
+def test_one_slow_rollback_refuses_nothing_and_a_queue_of_them_keeps_commands_out_of_the_log(clusters):
+    class Slow(GatedLedger):
+        permits = threading.Semaphore(0)
+
+        def on_wait(self):
+            assert self.gate.wait(HANG_S)
+
+        def restore(self, pieces):
+            self.waiting.set()
+            assert self.permits.acquire(timeout=HANG_S)
+            Ledger.restore(self, pieces)
+
+    cluster = clusters(3, machine=Slow, config=replace(STABLE, call_timeout_s=0.001))
+    leader, machine = cluster.engines[1], cluster.machines[1]
+    with ThreadPoolExecutor(4) as pool:
+
+        def logged(command):
+            before, outcome = counters(leader)["proposals"], pool.submit(leader.propose, command, timeout=HANG_S)
+            wait_until(lambda: counters(leader)["proposals"] > before)
+            return outcome
+
+        leader.propose(b"add ada 1", timeout=HANG_S)
+        machine.gate.clear()
+        outcomes = [logged(command) for command in (b"wait", b"break ada", b"break ada")]
+        machine.gate.set()
+        assert machine.waiting.wait(HANG_S)
+        outcomes.append(logged(b"add ada 1"))
+        machine.waiting.clear()
+        Slow.permits.release()
+        assert machine.waiting.wait(HANG_S)
+        for engine in cluster.engines.values():
+            with pytest.raises(Overloaded, match="rolling back") as caught:
+                engine.propose(b"add ada 100", timeout=HANG_S)
+            assert caught.value.limit == "rollbacks"
+        Slow.permits.release(10)
+        assert outcomes[-1].result(HANG_S).value == b"2"
+    assert leader.propose(b"add ada 1", timeout=HANG_S).value == b"3"
+
+
+# ------------------------------------------------------------------------------------------------------------ newcomers
+
+
+class Funded(Ledger):
+    def __init__(self):
+        super().__init__()
+        self.accounts["bob"] = 9
+
+
+def replace_disk(cluster, id):
+    cluster.stop(id)
+    shutil.rmtree(cluster.directory / str(id))
+    engine = cluster.start(id)
+    engine.linearizable_read()
+    return engine
+
+
+@pytest.mark.parametrize("commands", [0, 2])
+def test_a_member_with_an_empty_log_starts_from_the_groups_state(clusters, commands):
+    cluster = clusters(3, machine=Ledger, config=SHORT_PROMISES)
+    for _ in range(commands):
+        cluster.leading_engine().propose(b"add ada 1")
+    assert not any(counters(engine)["snapshots"] for engine in cluster.engines.values()), "founders need none"
+    cluster.machine = Funded
+    replace_disk(cluster, 3)
+    cluster.leading_engine().propose(b"add bob 1")
+    expected = {"bob": 1} | ({"ada": commands} if commands else {})
+    assert same_everywhere(cluster) == expected
+    cluster.stop(3)
+    cluster.start(3)
+    assert same_everywhere(cluster) == expected
+
+
+def test_a_restore_that_cannot_read_the_empty_state_lets_a_member_join_and_restart(clusters):
+    class Picky(Ledger):
+        def restore(self, pieces):
+            super().restore(pieces)
+            assert self.accounts
+
+    cluster = clusters(3, machine=Picky, config=SHORT_PROMISES)
+    replace_disk(cluster, 3)
+    cluster.leading_engine().propose(b"add ada 1")
+    cluster.stop(3)
+    cluster.start(3)
+    assert same_everywhere(cluster) == {"ada": 1}
+
+
+@pytest.mark.parametrize("why", ["switched off", "raises"])
+def test_a_leader_without_a_snapshot_sends_its_log(clusters, why):
+    cluster = clusters(3, machine=Ledger, config=replace(STABLE, snapshot_every=0 if why == "switched off" else 100))
+    cluster.leading_engine().propose(b"add ada 1")
+    cluster.machines[1].snapshot = lambda: 1 / 0
+    assert not counters(replace_disk(cluster, 3))["snapshots_installed"]
+    assert same_everywhere(cluster) == {"ada": 1}

@@ -1,0 +1,286 @@
+"""A member that cannot serve sends its clients on, and keeps their commands in order. G12 is a hazard of design 23."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import os
+import re
+import sys
+import time
+
+import pytest
+from tests.harness.network import Network
+from tests.harness.process_cluster import MemberProcess
+from tests.harness.processes import PACKAGES, Process
+from tests.harness.served_groups import ServedGroups
+from tests.harness.speed import fast_enough, took_less
+from tests.harness.timing import FAILOVER, STABLE
+from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.wire import Error, Status, encode
+from tests.integration.groups.test_map import COUNTING, NODE_PACKAGES, has_node_package
+from tests.integration.groups.test_tools import LONGEST, run
+from tests.integration.redis.test_sentinel import environment
+
+from tenure.config import Config
+from tenure.coordinator.sharded import slot_of
+
+OK, QUEUED = Status(b"OK"), Status(b"QUEUED")
+LEADER, LEARNER, OTHER = 1, 2, 3
+KEY, QUEUE = "{b}count", "{b}queue"  # of group 0
+ISLAND = dataclasses.replace(FAILOVER, tells_address=False, max_unit_bytes=1 << 16)
+# Its map takes no stalled member for a silent one.
+PATIENT_MEMBER = f"""
+from tenure.cli import main, served_group
+served_group.MIN_ANSWER_S = {HANG_S}
+main()
+"""
+
+
+def listed(shop, asked):
+    """The members of group 0 in CLUSTER SLOTS, the master first."""
+    ids = {shop.port(id, "redis"): id for id in shop.members}
+    with shop.wire(asked) as wire:
+        return [ids.get(node[1]) for node in wire.call("CLUSTER", "SLOTS")[0][2:]]
+
+
+def is_down(reply):
+    return isinstance(reply, Error) and reply.startswith(b"CLUSTERDOWN")
+
+
+class Island(ServedGroups):
+    """Group 0 has one voter and a learner that can be cut off. So no stall changes the leader."""
+
+    def __init__(self, folder, network, io_threads):
+        super().__init__(folder, (2, 1), config=ISLAND)
+        self.network = network
+        self.moved = Error(f"MOVED {slot_of(KEY)} {self.address(LEADER, 'redis')}".encode())
+        peers = {id: self.address(id, "peer") for id in self.groups[0]}
+        for id in peers:
+            self.changes = {other: {"peer": address} for other, address in network.seen_from(id, peers).items()}
+            self.changes[LEARNER]["learner"] = True
+            self.arguments[id][0] = str(self.write(folder / f"{id}.toml"))
+        self.arguments[LEARNER] += ["--io-threads", str(io_threads)]
+
+    def launch(self, id):
+        command = [sys.executable, "-c", PATIENT_MEMBER, "serve", *self.arguments[id], "--until-input-ends"]
+        return MemberProcess(command, log=self.log(id), env=os.environ | {"PYTHONPATH": str(PACKAGES)})
+
+    def cut(self):
+        self.network.cut((LEADER, LEARNER), (LEARNER, LEADER))
+
+    def lose_leader(self):
+        """Once the leader starts again, only the learner's map reaches it."""
+        self.cut()
+        self.kill(LEADER)
+        self.network.drop((LEARNER, LEADER))
+        wait_until(lambda: self.leaders_seen_by(LEARNER)[0] is None, "the map has lost the leader")
+        wait_until(lambda: not self.status(LEARNER)["peers"][0]["connected"], "the link is down")
+
+    def wait_until_redirecting(self):
+        """Reads stay on the learner until it has a leader, so they are never in doubt."""
+        with self.wire(LEARNER) as wire:
+            wait_until(lambda: wire.call("GET", KEY) == self.moved, "the learner redirects")
+
+    def heal(self):
+        def serves():
+            with self.wire(LEARNER) as wire:
+                return wire.call("SET", "{b}probe", 1) == OK
+
+        self.network.heal()
+        wait_until(serves, "the learner serves")
+
+
+@pytest.fixture(scope="module", params=[0, 2], ids="{} threads".format)
+def served(tmp_path_factory, request):
+    with Network() as network, Island(tmp_path_factory.mktemp("island"), network, request.param) as shop:
+        yield shop
+
+
+@pytest.fixture
+def island(served):
+    served.heal()
+    with served.wire(LEADER) as wire:
+        wire.call("FLUSHALL")
+    return served
+
+
+def test_g12_a_member_that_is_cut_off_redirects_and_is_listed_only_as_myself(island):
+    wait_until(lambda: listed(island, OTHER) == [LEADER, LEARNER])
+    island.cut()
+    island.wait_until_redirecting()
+    for id in island.members:
+        wait_until(lambda id=id: listed(island, id) == [LEADER], f"member {id} lists only the leader")
+    with island.wire(LEARNER) as wire:
+        for command in (f"INCR {KEY}", f"BLPOP {QUEUE} 0", f"WATCH {KEY}", f"SSUBSCRIBE {KEY}", f"EVAL return 1 {KEY}"):
+            assert wire.run(command) == [island.moved]
+        *replies, aborted = wire.run(f"MULTI; INCR {KEY}; EXEC")
+        assert (replies, aborted.split()[0]) == ([OK, island.moved], b"EXECABORT")
+        assert is_down(wire.call("FLUSHALL"))
+        assert wire.call("PING") == Status(b"PONG")
+        own = [line.split() for line in wire.call("CLUSTER", "NODES").splitlines() if b"myself" in line]
+        assert [(line[0], line[2]) for line in own] == [(wire.call("CLUSTER", "MYID"), b"myself,slave")]
+        assert len(wire.call("CLUSTER", "SHARDS")[0][3]) == 1
+
+    with island.wire(LEARNER) as wire:  # as tenure.connect, which in earlier releases raises on MOVED
+        wire.run("HELLO 3 GROUP 0 2")
+        assert all(map(is_down, wire.run(f"GET {KEY}; SET {KEY} 1; TENURE.LOCKS; TENURE.QUEUE 1 x")))
+    island.groups[0] = (LEARNER, LEADER)
+    with island.connect() as store:
+        assert store.increment(KEY) == 1
+
+    island.heal()
+    wait_until(lambda: listed(island, OTHER) == [LEADER, LEARNER])
+
+
+def test_g12_no_command_overtakes_a_redirected_one(island):
+    def in_transaction():
+        wire = stack.enter_context(island.wire(LEARNER))
+        return wire.run(f"MULTI; INCR {KEY}") == [OK, QUEUED] and wire
+
+    def is_closed():
+        try:
+            reply = wire.call("SET", KEY, "second")
+        except (EOFError, ConnectionError):
+            return True
+        assert reply == island.moved
+        return False
+
+    with contextlib.ExitStack() as stack, island.wire(LEARNER) as wire:
+        queued = wait_until(in_transaction)
+        island.cut()
+        island.wait_until_redirecting()
+        assert wire.call("SET", KEY, "first") == queued.call("EXEC") == island.moved
+        island.heal()
+        wait_until(is_closed, "the member closes the connection")
+    with island.wire(LEADER) as wire:
+        assert wire.call("EXISTS", KEY) == 0
+
+
+@pytest.mark.speed
+def test_g12_a_waiting_command_is_redirected_only_once_a_leader_was_seen(island):
+    island.lose_leader()
+    with island.wire(LEARNER) as wire, island.wire(LEARNER) as other:
+        wire.pipeline(f"BLPOP {QUEUE} 0; INCR {KEY}")
+        wait_until(lambda: b"blocked_clients:1\r\n" in other.call("INFO", "clients"))
+        other.pipeline(f"INCR {KEY}; MULTI; INCR {KEY}; EXEC; GET {KEY}")  # these wait for five seconds at most
+        island.start(LEADER)
+        replies = [other.reply() for _ in range(5)]
+        fast_enough(replies == [island.moved, OK, QUEUED, island.moved, island.moved], f"it answered {replies}")
+        assert wire.reply() == wire.reply() == island.moved
+    island.heal()
+    with island.wire(LEADER) as wire:
+        assert wire.run(f"RPUSH {QUEUE} job; GET {KEY}; LLEN {QUEUE}") == [1, None, 1]
+
+
+@pytest.mark.speed
+def test_g12_no_command_is_redirected_once_a_later_one_has_an_outcome(island):
+    """Only a race lets a later command leave first. The refusal of a large one is an outcome that needs none."""
+
+    def writes():
+        return int(re.search(rb"\nwrites:(\d+)", other.call("INFO", "stats"))[1])
+
+    island.lose_leader()
+    with island.wire(LEARNER) as wire, island.wire(LEARNER) as other:
+        before = writes()
+        wire.send(encode("INCR", KEY) + encode("SET", KEY, bytes(2 * ISLAND.max_unit_bytes)))
+        wait_until(lambda: writes() == before + 2)
+        island.start(LEADER)
+        first = wire.reply()
+        assert first.startswith((b"CLUSTERDOWN", b"TRYAGAIN"))
+        fast_enough(b"lost touch" in first, f"it answered {first}")
+        assert b"larger" in wire.reply()
+        wait_until(lambda: wire.call("INCR", KEY) == island.moved)
+
+
+def test_g12_no_command_is_redirected_past_one_in_doubt(island):
+    def replies_behind_doubt():
+        """None if the learner has missed its leader before it could send the first command."""
+        island.heal()
+        with island.wire(LEARNER) as wire:
+            island.cut()
+            wire.pipeline(f"INCR {KEY}; BLPOP {QUEUE} 0; INCR {KEY}")
+            if not wire.reply().startswith(b"UNKNOWN"):
+                return None
+            replies = [wire.reply(), wire.reply()]
+            wait_until(lambda: wire.call("INCR", KEY) == island.moved, "a client that knows of the doubt is sent on")
+            return replies
+
+    assert all(map(is_down, wait_until(replies_behind_doubt)))
+
+
+@pytest.mark.speed
+@pytest.mark.parametrize(
+    "config",
+    [FAILOVER, pytest.param(Config(call_timeout_s=HANG_S), marks=pytest.mark.release)],
+    ids=("short", "default"),
+)
+def test_g12_node_clients_pass_an_election_and_leave_a_removed_leader(tmp_path, config):
+    kinds = [kind for kind, package in NODE_PACKAGES.items() if has_node_package(package)]
+    if not kinds:
+        pytest.skip("no clients for Node are installed")
+    with ServedGroups(tmp_path, (3, 1), config=config) as shop, contextlib.ExitStack() as stack:
+        keys, ports = [], ",".join(str(shop.port(id, "redis")) for id in shop.members)
+        store = stack.enter_context(shop.connect())
+
+        def start_clients():
+            for kind in kinds:
+                keys.append(key := shop.name_in(0, f"{kind}-{len(keys)}-"))
+                command = ["node", COUNTING, kind, ports, key]
+                stack.enter_context(Process(command, log=tmp_path / f"{key}.log", env=environment()))
+
+        def all_write():
+            for key, value in zip(keys, store.get_many(keys), strict=True):
+                wait_until(lambda key=key, value=value: int(store.get(key, 0)) > int(value or 0) + 1, f"{key} counts")
+
+        def redirections(ids):
+            found = []
+            for id in ids:
+                with shop.wire(id) as wire:
+                    found += [line for line in wire.call("INFO", "errorstats").splitlines() if b"MOVED" in line]
+            return found
+
+        start_clients()
+        all_write()
+        killed = shop.leader_of(0)
+        shop.kill(killed)
+        shop.wait_for_maps()
+        all_write()
+        found = redirections(set(shop.groups[0]) - {killed})  # they own all of the clients' keys
+        fast_enough(not found, f"the election has caused redirections: {found}")
+        shop.start(killed)
+        shop.wait_for_maps()
+
+        start_clients()  # the first ones may have stayed with a follower
+        all_write()
+        removed, begun = shop.leader_of(0), time.monotonic()
+        run("members", "remove", removed, "--admin", shop.address(removed, "admin"), *LONGEST)
+        all_write()
+        took_less(time.monotonic() - begun, 10)
+        wait_until(lambda: all(removed not in listed(shop, id) for id in shop.members), "no map lists it")
+
+
+def test_g12_a_member_that_was_never_added_sends_clients_on(tmp_path):
+    shop = ServedGroups(tmp_path, (2, 1), config=FAILOVER)
+    shop.arguments[1][0] = str(shop.write(tmp_path / "before.toml", [[1], [3]]))
+    with contextlib.closing(shop):
+        shop.start_all()
+        moved = Error(f"MOVED {slot_of(KEY)} {shop.address(1, 'redis')}".encode())
+        with shop.wire(2) as wire:
+            wait_until(lambda: wire.call("SET", KEY, 1) == moved)
+        wait_until(lambda: listed(shop, 2) == listed(shop, 3) == [1])
+
+
+def test_g12_a_change_of_leader_redirects_no_client(tmp_path):
+    """No stall lasts for two of these election timeouts."""
+    with ServedGroups(tmp_path, (2, 1), config=dataclasses.replace(STABLE, election_timeout_s=HANG_S)) as shop:
+        first = shop.leader_of(0)
+        with shop.wire(1) as one, shop.wire(2) as two:
+            for old, new in ((first, 3 - first), (3 - first, first)):
+                for wire in (one, two):
+                    wire.pipeline(f"BLPOP {QUEUE} 0")
+                run("transfer-leader", new, "--admin", shop.address(old, "admin"), *LONGEST)
+                wait_until(lambda old=old, new=new: listed(shop, 3) == [new, old])
+                with shop.wire(old) as wire:
+                    wire.call("RPUSH", QUEUE, "job", "job")
+                assert one.reply() == two.reply() == [QUEUE.encode(), b"job"]

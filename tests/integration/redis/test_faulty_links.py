@@ -1,0 +1,116 @@
+"""Links between members that stay down, go silent or are slow. `tests.soak.links` draws the same faults under load."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from tests.harness.timing import FAILOVER, NO_ELECTIONS
+from tests.harness.waiting import wait_until
+from tests.harness.wire import Status, Wire, encode
+
+from .cluster import cluster
+
+MIB = 1 << 20
+OK = Status(b"OK")
+SILENCE = "nothing has arrived from member"
+DIRECTIONS = ["commands", "answers", "both"]
+
+
+@pytest.fixture
+def members(tmp_path, network):
+    with cluster(tmp_path, 3, NO_ELECTIONS, network=network) as made:
+        yield made
+
+
+def pairs_of(direction, leader, follower):
+    return [(follower.id, leader.id)] * (direction != "answers") + [(leader.id, follower.id)] * (
+        direction != "commands"
+    )
+
+
+def gauge(member, name):
+    return member.core.gauges()[name]
+
+
+def blocked_worker(leader, follower):
+    worker = Wire(follower.port)
+    worker.send(encode("BRPOP", "jobs", 0))
+    wait_until(lambda: gauge(leader, "waiting") == 1)
+    return worker
+
+
+@pytest.mark.parametrize("direction", DIRECTIONS)
+def test_no_job_is_popped_for_a_follower_whose_link_stays_down(members, network, direction):
+    leader, follower = members.leader(), members.follower()
+    with blocked_worker(leader, follower) as worker, Wire(leader.port) as producer:
+        network.take_down(*pairs_of(direction, leader, follower))
+        assert producer.run("SET barrier 1; RPUSH jobs one; LLEN jobs") == [OK, 1, 1]
+        network.bring_up()
+        assert worker.reply() == [b"jobs", b"one"]
+
+
+def test_nor_if_the_link_goes_down_while_its_queue_is_full(tmp_path, network):
+    small = {"max_message_bytes": 64 << 10, "max_frame_bytes": MIB, "max_queued_bytes": MIB}
+    with cluster(tmp_path, 3, NO_ELECTIONS, network=network, **small) as members:
+        leader, follower = members.leader(), members.follower()
+        with blocked_worker(leader, follower) as worker, Wire(leader.port) as producer:
+            network.cut((leader.id, follower.id))
+            for _ in range(48):
+                assert producer.call("SET", "page", bytes(MIB // 2)) == OK
+            network.take_down((leader.id, follower.id))
+            assert producer.run("SET barrier 1; RPUSH jobs one; LLEN jobs") == [OK, 1, 1]
+            network.heal()
+            network.bring_up()
+            assert worker.reply() == [b"jobs", b"one"]
+
+
+def test_no_job_is_popped_for_a_member_that_was_removed(members):
+    leader, follower = members.leader(), members.follower()
+    with blocked_worker(leader, follower), Wire(leader.port) as producer:
+        leader.engine.remove(follower.id)
+        wait_until(lambda: gauge(leader, "waiting") == 0, "the leader closes the connections")
+        assert producer.run("RPUSH jobs one; LLEN jobs") == [1, 1]
+    follower.close()
+
+
+@pytest.mark.parametrize("direction", DIRECTIONS)
+def test_a_silent_connection_is_replaced(members, network, direction, caplog):
+    leader, follower = members.leader(), members.follower()
+    with blocked_worker(leader, follower) as leaving, Wire(follower.port) as wire:
+        network.silence(*pairs_of(direction, leader, follower))
+        leaving.close()
+        assert wire.call("INCR", "count") == 1
+        assert wire.run("RPUSH jobs one; LLEN jobs; GET count") == [1, 1, b"1"]
+    wait_until(lambda: SILENCE in caplog.text)
+
+
+def test_a_slow_link_is_not_silent(members, network, caplog):
+    """The greetings wait behind the value for eight seconds, and so do the follower's replies to heartbeats."""
+    leader, follower = members.leader(), members.follower()
+    with blocked_worker(leader, follower) as worker, Wire(leader.port) as wire:
+        network.directions[leader.id, follower.id].bytes_per_s = MIB // 8
+        assert wire.call("SET", "large", bytes(MIB)) == OK
+        members.local.converge()
+        assert wire.run("RPUSH jobs one; LLEN jobs") == [1, 0]
+        assert worker.reply() == [b"jobs", b"one"]
+    assert SILENCE not in caplog.text
+
+
+@pytest.mark.parametrize("direction", ["commands", "answers"])
+def test_a_large_value_does_not_depose_the_leader(tmp_path, network, direction):
+    """The value takes five election timeouts. With two members, the leader depends on the follower's replies."""
+    with cluster(tmp_path, 2, replace(FAILOVER, heartbeat_s=0.05), network=network) as members:
+
+        def is_written_in_one_term():
+            """A stall of the machine may cause an election, too. Without the rule, every attempt does."""
+            leader, follower = members.leader(), members.follower()
+            (pair,) = pairs_of(direction, leader, follower)
+            term = gauge(leader, "term")
+            network.directions[pair].bytes_per_s = MIB
+            with Wire(follower.port if direction == "commands" else leader.port) as wire:
+                reply = wire.call("SET", "large", bytes(5 * MIB // 2))
+            network.hurry(leader.id)
+            return reply == OK and leader.leads() and gauge(leader, "term") == term
+
+        wait_until(is_written_in_one_term)

@@ -1,0 +1,160 @@
+"""State that commands keep in the class."""
+
+from __future__ import annotations
+
+import collections
+import sys
+import threading
+import types
+
+import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.timing import STABLE
+
+from tenure.errors import CommandFailed
+from tenure.replicated import Replicated
+
+PROGRAM = """
+import itertools
+
+numbers, drawn = itertools.count(), 0
+
+class Ticket:
+    issued = 0
+
+class Counting:
+    count = 0
+
+class Bank(Counting):
+    LIMIT = 500
+    FEES = {"basic": 1}
+    balances = {}
+    tallies = collections.defaultdict(lambda: 0)
+    lock = threading.Lock()
+
+    @command
+    def pay(self, name):
+        self.balances[name] = self.balances.get(name, 0) + 1
+        Counting.count += 1
+        type(self).last = name
+        self.same = self.balances
+        assert name != "nobody"
+
+    @command
+    def issue(self):
+        Ticket.issued += 1
+
+    @command
+    def tally(self):
+        self.tallies["a"] += 1
+
+    @command
+    def number(self):
+        return next(numbers) + 1
+
+    @command
+    def draw(self):
+        global drawn
+        drawn += 1
+        return drawn
+"""
+
+
+@pytest.fixture
+def load(monkeypatch):
+    """Runs the program anew, as another process would."""
+
+    def run(*changes):
+        monkeypatch.setitem(sys.modules, "banking", module := types.ModuleType("banking"))
+        vars(module).update(collections=collections, threading=threading)
+        source = "from tenure.replicated import command" + PROGRAM
+        for old, new in changes:
+            source = source.replace(old, new)
+        exec(source, vars(module))
+        return module
+
+    return run
+
+
+def state(bank):
+    return dict(bank.balances), bank.count, getattr(bank, "last", None), bank.LIMIT, bank.FEES["basic"]
+
+
+@pytest.mark.parametrize("stop", ["close", "snapshot", "kill"])
+@pytest.mark.parametrize("is_new_process", [False, True])
+def test_changed_attributes_survive_and_constants_follow_a_deployment(load, tmp_path, caplog, stop, is_new_process):
+    cls = load().Bank
+    member = Replicated(cls, tmp_path, config=STABLE)
+    member.call(cls.pay, "ann")
+    if stop == "snapshot":
+        member.engine.take_snapshot()
+    member.call(cls.pay, "bob")
+    member.close(graceful=stop == "close")
+    if is_new_process:
+        cls = load(("500", "900"), ('"basic": 1', '"basic": 2'), ("Bank", "Renamed"), ("Counting", "Mixin")).Renamed
+    with Replicated(cls, tmp_path, config=STABLE) as member:
+        assert member.read(state) == ({"ann": 1, "bob": 1}, 2, "bob", *((900, 2) if is_new_process else (500, 1)))
+        assert member.read(lambda bank: bank.same is cls.balances)
+    assert "class attribute" not in caplog.text
+
+
+def test_a_rollback_resets_them(load, tmp_path):
+    cls = load().Bank
+    with Replicated(cls, tmp_path, config=STABLE) as member:
+        for expected in (({}, 0, None), ({"ann": 1}, 1, "ann"), ({"ann": 2}, 2, "ann")):
+            with pytest.raises(CommandFailed):
+                member.call(cls.pay, "nobody")
+            assert member.read(state)[:3] == expected
+            member.engine.take_snapshot()
+            member.call(cls.pay, "ann")
+
+
+def test_a_constant_that_the_program_sets_is_no_state(load, tmp_path):
+    cls = load().Bank
+    with Replicated(cls, tmp_path, config=STABLE) as member:
+        cls.LIMIT = 7
+        with pytest.raises(CommandFailed):
+            member.call(cls.pay, "nobody")
+        member.engine.take_snapshot()
+        assert cls.LIMIT == 7
+    with Replicated(load().Bank, tmp_path, config=STABLE) as member:
+        assert member.read(lambda bank: bank.LIMIT) == 500
+
+
+@pytest.mark.parametrize(
+    ("method", "message"),
+    [("issue", "Ticket.issued has changed, but only Bank"), ("tally", "Bank.tallies has changed, but pickle cannot")],
+)
+def test_a_change_that_snapshots_lack_is_reported_and_a_close_does_not_lose_it(load, tmp_path, caplog, method, message):
+    for runs in (1, 2):
+        module = load()
+        with Replicated(module.Bank, tmp_path, config=STABLE) as member:
+            member.call(getattr(module.Bank, method))
+        assert module.Ticket.issued + module.Bank.tallies["a"] == runs
+        assert caplog.text.count(message) == runs
+
+
+@pytest.mark.parametrize(("method", "name"), [("number", "numbers"), ("draw", "drawn")])
+def test_a_counter_in_the_module_is_reported_and_a_close_does_not_lose_it(load, tmp_path, caplog, method, name):
+    for runs in (1, 2):
+        cls = load().Bank
+        with Replicated(cls, tmp_path, config=STABLE) as member:
+            assert member.call(getattr(cls, method)) == runs
+        assert caplog.text.count(f"the global banking.{name} has changed") == runs
+
+
+def test_members_that_share_the_class_say_so(load, caplog):
+    cls = load().Bank
+    with LocalCluster(3, machine=cls) as cluster:
+        cluster.replicas[1].call(cls.pay, "ann")
+        cluster.engines[1].take_snapshot()
+        assert "member 1: the class attribute Bank.balances has changed, but several members" in caplog.text
+        assert "LIMIT" not in caplog.text
+
+
+def test_a_container_of_the_module_may_be_a_cache_so_it_is_only_warned_of(load, tmp_path, caplog):
+    cls = load(("class Ticket:", "memo = {}\nclass Ticket:"), ("Ticket.issued += 1", "memo[1] = 1")).Bank
+    with Replicated(cls, tmp_path, config=STABLE) as member:
+        member.call(cls.issue)
+    assert [one.levelname for one in caplog.records if "global banking.memo has changed" in one.message] == ["WARNING"]
+    assert list(tmp_path.glob("closed-*"))

@@ -1,0 +1,217 @@
+"""Exceptions of commands: declared ones are answers, and the others are rolled back without stopping the group."""
+
+from __future__ import annotations
+
+import dataclasses
+import json  # noqa: F401 - for the statements
+import signal
+import threading
+
+import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.timing import STABLE
+from tests.harness.waiting import wait_until
+
+from tenure.engine._runtime import applying, rollbacks
+from tenure.errors import CommandFailed, InvalidArgument
+from tenure.replicated import Replicated, _machine, command, workload
+from tenure.sim import PROFILES, Simulation
+
+from .stock import Stock, left
+
+
+class Short(LookupError):
+    def __init__(self, article, missing):
+        super().__init__(f"{missing} of {article} are missing")
+        self.missing = missing
+
+
+@dataclasses.dataclass(frozen=True)
+class FrozenError(Exception):
+    code: int
+
+
+class Alarming:
+    def __reduce__(self):
+        signal.raise_signal(signal.SIGUSR1)
+        return int, ()
+
+
+class Strict(Stock):
+    @command(raises=(KeyError, Short))
+    def take(self, article, n):
+        if self.left[article] < n:
+            raise Short(article, n - self.left[article])
+        return self.add(article, -n)
+
+    @command(raises=Exception)
+    def run(self, statement):
+        self.left["runs"] = self.left.get("runs", 0) + 1
+        exec(statement)
+
+    @command(raises=Exception)
+    def unsendable(self):
+        self.left["hat"] = "half"
+        return threading.Lock()
+
+
+class Overriding(Strict):
+    def take(self, article, n):
+        return super().take(article, n)
+
+
+class Undeclared(Strict):
+    @command
+    def take(self, article, n):
+        return super().take(article, n)
+
+
+@pytest.fixture
+def strict(tmp_path):
+    with Replicated(Strict, tmp_path, config=STABLE) as member:
+        yield member
+
+
+def rollbacks_of(member):
+    return member.engine.status().counters["raised_index"]
+
+
+def test_a_declared_exception_is_the_answer_on_every_member(call):
+    with LocalCluster(3, machine=Overriding) as cluster:
+        for member in cluster.replicas.values():
+            with pytest.raises(KeyError) as caught:
+                call(member, Overriding.take, "coat", 1)
+            assert caught.value.args == ("coat",)
+            with pytest.raises(Short, match=r"^3 of hat are missing$") as caught:
+                call(member, Overriding.take, "hat", 5)
+            assert caught.value.missing == 3
+        assert not any(map(rollbacks_of, cluster.replicas.values()))
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "open('/no/such/file')",
+        "b'\\xff'.decode()",
+        "json.loads('{')",
+        "self.missing",
+        "import no_such_module",
+        "raise ExceptionGroup('two', [KeyError(1), Short('hat', 2)])",
+        "raise FrozenError(7)",
+        "raise TimeoutError('its own')",
+        "(error := ValueError()).add_note('a note'); raise error",
+    ],
+)
+def test_with_raises_exception_a_command_fails_as_the_plain_method_does(strict, statement):
+    plain = Strict()
+    with pytest.raises(Exception) as expected:
+        plain.run(statement)
+    with pytest.raises(expected.type) as caught:
+        strict.call(Strict.run, statement)
+    for describe in (type, str, repr, vars, lambda error: [getattr(error, name, 0) for name in ("errno", "name")]):
+        assert describe(caught.value) == describe(expected.value)
+    assert strict.read(left) == plain.left, "nothing is undone"
+
+
+def test_an_exception_loses_only_what_cannot_be_pickled(strict):
+    with pytest.raises(KeyError, match="unlocked") as caught:
+        strict.call(Strict.run, "raise type('Local', (KeyError,), {})(threading.Lock())")
+    assert caught.type is KeyError
+
+
+@pytest.mark.parametrize(
+    "arguments", [(Strict.run, "raise MemoryError"), (Strict.run, "self.run(statement)"), (Strict.unsendable,)]
+)
+def test_what_depends_on_the_member_or_is_not_the_methods_own_is_rolled_back(strict, arguments):
+    with pytest.raises(CommandFailed, match="correct the command, its arguments or its result"):
+        strict.call(*arguments)
+    assert strict.read(left) == {"hat": 2}
+
+
+@pytest.mark.parametrize("raises", [KeyboardInterrupt, MemoryError, "KeyError", [KeyError], (KeyError, KeyError())])
+def test_only_ordinary_exceptions_can_be_declared(raises):
+    with pytest.raises(InvalidArgument, match="raises: "):
+        command(raises=raises)
+
+
+@pytest.mark.parametrize(("first", "then"), [(Strict, Undeclared), (Undeclared, Strict)])
+def test_adding_or_removing_raises_does_not_change_a_replay(tmp_path, first, then):
+    for cls in (first, then, first):
+        member = Replicated(cls, tmp_path, config=STABLE)
+        with pytest.raises(KeyError if cls is Strict else CommandFailed):
+            member.call(cls.take, "coat", 1)
+        assert member.call(cls.take, "hat", 0) == 2
+        member.close(graceful=False)
+
+
+def test_nothing_is_declared_while_a_member_does_not_understand_it(monkeypatch):
+    with LocalCluster(3, machine=Strict) as cluster:
+        cluster.stop(3)
+        with monkeypatch.context() as patch:
+            patch.setattr(_machine, "KNOWS_RAISES", "<nothing>")
+            cluster.start(3)
+            cluster.replicas[3].read(left)
+        with pytest.raises(CommandFailed, match="upgrade all members"):
+            cluster.replicas[1].call(Strict.take, "coat", 1)
+        cluster.engines[1].remove(3)
+        with pytest.raises(KeyError):
+            cluster.replicas[1].call(Strict.take, "coat", 1)
+
+
+def test_the_simulator_takes_a_declared_exception_for_an_answer():
+    calls = workload(Strict, lambda random, _: (Strict.take, random.choice(["hat", "coat"]), 1))
+    assert Simulation(1, PROFILES["snapshots"], workload=calls).run(operations=200).ok
+
+
+def test_an_undeclared_exception_is_named_on_every_member_with_the_remedy(three, call, monkeypatch):
+    monkeypatch.setattr(applying, "GRACE_S", 3600)  # only a handwritten machine needs it
+    for member in three.replicas.values():
+        with pytest.raises(CommandFailed, match=r"Stock.spoil raised KeyError: 'hat'\. .*@command\(raises=KeyError\)"):
+            call(member, Stock.spoil)
+
+
+def test_rollbacks_do_not_replay_the_same_calls_again_and_again(stock, monkeypatch):
+    monkeypatch.setattr(rollbacks, "MIN_REPLAY_S", 0)
+    for _ in range(50):
+        stock.call(Stock.add, "hat")
+    index = stock.engine.applied_index
+    for _ in range(2):
+        assert not stock.engine.status().counters["snapshot_index"], "a single exception costs no snapshot"
+        with pytest.raises(CommandFailed):
+            stock.call(Stock.spoil)
+    wait_until(lambda: stock.engine.status().counters["snapshot_index"] >= index)
+    assert stock.read(left) == {"hat": 52}
+
+
+def test_a_notice_names_the_command_whose_rollbacks_take_the_time(stock, monkeypatch):
+    monkeypatch.setattr(rollbacks, "WINDOW_S", 3600)
+    monkeypatch.setattr(rollbacks, "NOTICE_SHARE", 0)
+    for _ in range(2):
+        assert not stock.engine.status().notices
+        with pytest.raises(CommandFailed):
+            stock.call(Stock.spoil)
+    (notice,) = stock.engine.status().notices
+    assert notice.code == "rollbacks"
+    assert "Stock.spoil raised KeyError" in notice.message
+    assert "hat" not in notice.message.replace("that", ""), "anyone who sees the status can read it"
+
+
+def test_the_exception_of_a_signal_handler_is_not_taken_for_a_bad_argument(stock):
+    def ring(number, frame):
+        raise TimeoutError("the alarm")
+
+    former = signal.signal(signal.SIGUSR1, ring)
+    try:
+        with pytest.raises(TimeoutError, match=r"^the alarm$"):
+            stock.call(Stock.keep, Alarming())
+    finally:
+        signal.signal(signal.SIGUSR1, former)
+
+
+def test_a_call_needs_no_read_after_a_rollback(stock, monkeypatch):
+    """It would wait for the next rollback, and then enter the log together with all others that have waited."""
+    stock.call(Stock.add, "hat")
+    with pytest.raises(CommandFailed):
+        stock.call(Stock.spoil)
+    monkeypatch.setattr(stock.coordinator, "read", None)
+    assert stock.call(Stock.add, "hat") == 4

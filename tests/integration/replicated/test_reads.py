@@ -1,0 +1,125 @@
+"""Waiting for a state, and reads that change it."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import math
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+
+from tenure.errors import Closed, CommandFailed, InvalidArgument, MemberFailed, Timeout
+from tenure.replicated import Replicated
+
+from .stock import Stock
+
+
+@pytest.fixture(params=["blocking", "asyncio"])
+def wait_for(request):
+    if request.param == "blocking":
+        return lambda member, *args, **how: member.wait_for(*args, **how)
+    return lambda member, *args, **how: asyncio.run(member.aio.wait_for(*args, **how))
+
+
+class Pins:
+    """A function for `wait_for` that counts its calls."""
+
+    def __init__(self, least=1):
+        self.least, self.seen = least, []
+
+    def __call__(self, stock):
+        self.seen.append(dict(stock.left))
+        return stock.count("pin") >= self.least and stock.count("pin")
+
+
+@pytest.mark.parametrize("id", [1, 2])
+def test_the_first_true_result_is_returned_and_waiting_sends_nothing(three, wait_for, id):
+    member, pins = three.replicas[id], Pins(2)
+    with ThreadPoolExecutor(1) as pool:
+        result = pool.submit(wait_for, member, pins)
+        wait_until(lambda: pins.seen)
+        reads = member.engine.status().counters["reads"]
+        three.replicas[3].call(Stock.add, "pin")
+        wait_until(lambda: "pin" in pins.seen[-1])
+        with pytest.raises(CommandFailed):
+            three.replicas[3].call(Stock.spoil)
+        three.replicas[3].call(Stock.add, "pin")
+        assert result.result(HANG_S) == 2
+    assert member.engine.status().counters["reads"] == reads
+    assert {seen["hat"] for seen in pins.seen} == {2}, "no half of a command is seen"
+    assert wait_for(member, Pins()) == 2
+
+
+def test_the_function_is_not_called_again_without_a_command(stock, wait_for):
+    stock.call(Stock.add, "hat")
+    with pytest.raises(Timeout, match="no true result"):
+        wait_for(stock, pins := Pins(), timeout=1.2)
+    assert len(pins.seen) == 1
+
+
+@pytest.mark.parametrize("end", ["member", "engine", "failure"])
+def test_a_wait_without_a_limit_ends_with_its_member(stock, wait_for, end):
+    pins = Pins()
+    with ThreadPoolExecutor(1) as pool:
+        result = pool.submit(wait_for, stock, pins, timeout=math.inf)
+        wait_until(lambda: pins.seen)
+        if end == "failure":
+            stock.engine._runner._edge.fail(1)
+        else:
+            (stock if end == "member" else stock.engine).close()
+        with pytest.raises(MemberFailed if end == "failure" else Closed):
+            result.result(HANG_S)
+
+
+def test_the_rules_of_read_hold(stock, wait_for):
+    with pytest.raises(KeyError):
+        wait_for(stock, lambda state: state.left["pin"])
+    with pytest.raises(InvalidArgument, match="generator"):
+        wait_for(stock, lambda state: (name for name in state.left))
+    with pytest.raises(InvalidArgument, match="wait_for cannot be called inside"):
+        stock.read(lambda _: wait_for(stock, Pins()))
+
+
+def test_a_thousand_tasks_wait_without_threads_and_cancelled_ones_leave_nothing(stock):
+    async def many():
+        await stock.aio.call(Stock.add, "hat")
+        threads, functions = threading.active_count(), [Pins(1 + number % 10) for number in range(1000)]
+        tasks = [asyncio.create_task(stock.aio.wait_for(one)) for one in functions]
+        never = asyncio.create_task(stock.aio.wait_for(Pins(99)))
+        for _ in range(10):
+            await stock.aio.call(Stock.add, "pin")
+            assert threading.active_count() <= threads
+        results = await asyncio.gather(*tasks)
+        never.cancel()
+        await asyncio.wait([never])
+        return all(result >= one.least for result, one in zip(results, functions, strict=True))
+
+    assert asyncio.run(many())
+    assert not stock.engine._guarded_machine.changes._tasks
+
+
+class Defaulting(Stock):
+    def __init__(self):
+        self.left = collections.defaultdict(int)
+
+
+@pytest.mark.parametrize("is_idle", [False, True])
+def test_a_read_that_adds_to_an_attribute_is_reported_once(tmp_path, caplog, is_idle):
+    message = "Defaulting.left has changed outside a command"
+    with Replicated(Defaulting, tmp_path, config=STABLE) as member:
+        member.call(Stock.add, "hat")
+        with pytest.raises(CommandFailed):
+            member.call(Stock.spoil)
+        member.read(lambda state: state.left["hat"] + state.count("coat"))
+        member.call(Stock.add, "pin")
+        assert message not in caplog.text
+        for article in ("coat", "scarf"):
+            member.read(lambda state, article=article: state.left[article])
+            if is_idle:
+                wait_until(lambda: message in caplog.text)
+            member.call(Stock.add, "hat")
+            assert caplog.text.count(message) == 1

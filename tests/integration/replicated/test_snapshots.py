@@ -1,0 +1,393 @@
+"""Snapshots of a replicated class: their check, the one at a close, class attributes, and their spacing."""
+
+from __future__ import annotations
+
+import gc
+import os
+import shutil
+import subprocess
+import sys
+import threading
+from dataclasses import replace
+
+import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.ports import free_addresses
+from tests.harness.timing import SHORT_PROMISES, STABLE
+from tests.harness.waiting import HANG_S, wait_until
+
+from tenure.config import Config, UsualValue
+from tenure.engine._directory import pieces_file
+from tenure.engine._directory.recovery import recover
+from tenure.engine._runtime import snapshot_taking
+from tenure.errors import CommandFailed, InvalidArgument
+from tenure.replicated import Replicated, command
+
+from .stock import Stock, left
+from .test_exceptions import Short
+
+ended: list[str] = []
+loading, may_load = threading.Event(), threading.Event()
+
+
+class Node:
+    """It cannot be hashed before it has its state, so pickle cannot load a cycle through a set."""
+
+    def __init__(self):
+        self.name = "node"
+        self.peers = {self}
+
+    def __hash__(self):
+        return hash(self.name)
+
+
+class Interned:
+    def __new__(cls, name):
+        return super().__new__(cls)
+
+
+class Finalized:
+    def __del__(self):
+        ended.append(type(self).__name__)
+
+
+class Gated:
+    def __getstate__(self):
+        return True
+
+    def __setstate__(self, state):
+        loading.set()
+        assert may_load.wait(HANG_S)
+
+
+class Single:
+    one = None
+
+    def __new__(cls):
+        cls.one = cls.one or super().__new__(cls)
+        return cls.one
+
+
+class Maker(Stock):
+    @command
+    def make(self, expression):
+        self.made = eval(expression)
+
+
+class FinalizedMaker(Maker, Finalized):
+    pass
+
+
+class Doubling(Maker):
+    """A deployment that changes what a command does."""
+
+    def add(self, article, n=1):
+        return super().add(article, 2 * n)
+
+
+def counters(member):
+    return member.engine.status().counters
+
+
+def closing_files(directory):
+    return sorted(directory.glob("closed-*"))
+
+
+# ------------------------------------------------------------------------------------------------------------ the check
+
+
+@pytest.mark.parametrize(
+    ("made", "cause"), [("Node()", "loaded .AttributeError"), ("lambda: 0", "written .PicklingError")]
+)
+def test_a_snapshot_that_is_of_no_use_replaces_nothing_and_names_its_cause(tmp_path, made, cause):
+    admin, config = free_addresses([1])[1], replace(STABLE, snapshot_every=5)
+    with Replicated(Maker, tmp_path / "data", config=config, admin=admin) as member:
+        member.call(Maker.make, made)
+        covered = member.engine.applied_index
+        for _ in range(20):
+            member.call(Maker.add, "hat")
+        with pytest.raises(InvalidArgument, match=f"Maker took no snapshot, since it cannot be {cause}"):
+            member.engine.take_snapshot()
+        assert [notice.code for notice in member.engine.status().notices] == ["snapshot_failed"]
+        backup = [sys.executable, "-m", "tenure", "backup", tmp_path / "backup", "--admin", admin]
+        refused = subprocess.run(backup, capture_output=True, text=True, timeout=HANG_S, check=False)
+        assert refused.returncode
+        assert "Maker took no snapshot" in refused.stderr
+        assert counters(member)["snapshot_index"] < covered
+    with Replicated(Maker, tmp_path / "data", config=config) as member:
+        assert member.read(left) == {"hat": 22}
+        member.call(Maker.make, "None")
+        assert member.engine.take_snapshot() > covered
+        assert not member.engine.status().notices
+
+
+def test_a_failed_snapshot_is_retried_ever_more_rarely(tmp_path, monkeypatch):
+    with Replicated(Maker, tmp_path, config=STABLE) as member:
+        taker, rests_ns = member.engine._runner.snapshots, []
+
+        class Recording:
+            dumped = staticmethod((edge := taker._edge).dumped)
+
+            def checked(self, index, is_sound, rest_ns):
+                rests_ns.append(rest_ns)
+                self.edge.checked(index, is_sound, rest_ns // 1000)
+
+        monkeypatch.setattr(taker, "_edge", Recording())
+        monkeypatch.setattr(snapshot_taking, "REST_FACTOR", 0)
+        member.call(Maker.make, "Node()")
+        with pytest.raises(InvalidArgument):
+            member.engine.take_snapshot()
+        wait_until(lambda: len(rests_ns) >= 4)
+    assert rests_ns[:4] == [2e9, 4e9, 8e9, 16e9]
+
+
+def test_calls_and_rollbacks_go_on_while_a_snapshot_is_loaded_and_it_counts_only_afterwards(tmp_path):
+    loading.clear(), may_load.clear()
+    with Replicated(Maker, tmp_path, config=STABLE) as member:
+        member.call(Maker.make, "Gated()")
+        index = member.engine._request_snapshot(-1)
+        assert loading.wait(HANG_S)
+        member.call(Maker.add, "hat")
+        with pytest.raises(CommandFailed):
+            member.call(Maker.spoil)
+        assert not counters(member)["snapshot_index"]
+        may_load.set()
+        wait_until(lambda: counters(member)["snapshot_index"] == index)
+        with pytest.raises(CommandFailed):
+            member.call(Maker.spoil)
+        assert member.read(left) == {"hat": 3}
+
+
+@pytest.mark.parametrize(("cls", "made"), [(Maker, "Finalized()"), (FinalizedMaker, "[self]")])
+def test_the_check_runs_no_finalizer(tmp_path, cls, made):
+    with Replicated(cls, tmp_path, config=STABLE) as member:
+        member.call(Maker.make, made)
+        gc.collect()
+        ended.clear()
+        member.engine.take_snapshot()
+        gc.collect()
+        assert ended == []
+
+
+def test_the_check_does_not_set_a_singleton_back(tmp_path):
+    with Replicated(Maker, tmp_path, config=STABLE) as member:
+        member.call(Maker.make, "vars(Single()).update(n=1) or Single()")
+        _, check = member._machine.snapshot_to_check()
+        member.call(Maker.make, "vars(Single()).update(n=2) or Single()")
+        check()
+        assert member.read(lambda state: state.made.n) == 2
+
+
+def test_a_finalizer_of_the_class_itself_does_not_prevent_the_check(tmp_path):
+    with Replicated(FinalizedMaker, tmp_path, config=STABLE) as member:
+        member.call(Maker.make, "Node()")
+        with pytest.raises(InvalidArgument, match="cannot be loaded"):
+            member.engine.take_snapshot()
+
+
+def test_a_class_that_is_not_loaded_on_trial_must_still_have_a_constructor_that_pickle_can_call(tmp_path):
+    with Replicated(Maker, tmp_path, config=STABLE) as member:
+        member.call(Maker.make, "Interned('hat')")
+        with pytest.raises(InvalidArgument, match=r"Interned\.__new__ needs __getnewargs__"):
+            member.engine.take_snapshot()
+
+
+def test_a_stored_exception_comes_back_as_it_was(tmp_path):
+    with Replicated(Maker, tmp_path, config=STABLE) as member:
+        member.call(Maker.make, "Short('hat', 2)")
+        member.engine.take_snapshot()
+    with Replicated(Maker, tmp_path, config=STABLE) as member:
+        error = member.read(lambda state: state.made)
+    assert (type(error), str(error), error.missing) == (Short, "2 of hat are missing", 2)
+
+
+class Endless(dict):
+    def __len__(self):
+        raise TypeError("it has no length")
+
+
+class DerivedError(Exception):
+    def __init__(self, code):
+        self.code = code
+
+    args = property(lambda self: (self.code,))
+
+
+@pytest.mark.parametrize("made", ["Endless()", "DerivedError(7)"])
+def test_a_subclass_may_override_what_its_built_in_base_has(tmp_path, made):
+    with Replicated(Maker, tmp_path, config=STABLE) as member:
+        member.call(Maker.make, made)
+        member.engine.take_snapshot()
+    with Replicated(Maker, tmp_path, config=STABLE) as member:
+        assert member.read(lambda state: repr(state.made)) == repr(eval(made))
+
+
+def test_with_snapshots_switched_off_the_error_says_so(tmp_path):
+    with Replicated(Stock, tmp_path, config=replace(STABLE, snapshot_every=0)) as member:
+        member.call(Stock.add, "hat")
+        with pytest.raises(InvalidArgument, match="switched off: give snapshot_every"):
+            member.engine.take_snapshot()
+    assert not closing_files(tmp_path)
+
+
+@pytest.mark.parametrize("variable", [False, True])
+@pytest.mark.parametrize("is_given", [False, True])
+def test_snapshots_are_spaced_by_their_cost_unless_their_number_is_given(tmp_path, monkeypatch, is_given, variable):
+    monkeypatch.setattr(snapshot_taking, "REST_FACTOR", 1e9)
+    if variable:
+        monkeypatch.setenv("TENURE_URL", str(tmp_path))
+        monkeypatch.setenv("TENURE_APPLY_LIMIT_S", "20")
+        with Replicated(Stock, config=Config(snapshot_every=10_000) if is_given else Config()) as member:
+            assert isinstance(member.engine.config.snapshot_every, UsualValue) is not is_given
+        return
+    with Replicated(Stock, tmp_path, config=replace(STABLE, snapshot_every=5 if is_given else UsualValue(5))) as member:
+        member.call(Stock.add, "hat")
+        first = member.engine.take_snapshot()
+        for _ in range(30):
+            member.call(Stock.add, "hat")
+        if is_given:
+            wait_until(lambda: counters(member)["snapshot_index"] > first + 20)
+        else:
+            assert counters(member)["snapshot_index"] == first
+            assert member.engine.take_snapshot() > first
+
+
+# ----------------------------------------------------------------------------------------------------------- at a close
+
+
+def add_one(cls, directory, **how):
+    """Returns the count afterwards."""
+    member = Replicated(cls, directory, config=STABLE)
+    try:
+        return member.call(cls.add, "hat")
+    finally:
+        member.close(**how)
+
+
+def test_after_an_ordinary_close_new_code_applies_only_to_new_calls(tmp_path, caplog):
+    assert add_one(Maker, tmp_path) == 3
+    assert add_one(Doubling, tmp_path, graceful=False) == 5
+    with Replicated(Doubling, tmp_path, config=STABLE) as member:
+        with pytest.raises(CommandFailed):
+            member.call(Maker.spoil)
+        assert member.read(left) == {"hat": 5}, "a rollback returns to that state, too"
+        assert (member.engine.status().first_index, counters(member)["snapshot_index"]) == (1, 0)
+    assert "code has changed" not in caplog.text
+
+
+@pytest.mark.parametrize("how", [{"graceful": False}, {"timeout": 0}])
+def test_changed_code_that_must_replay_calls_warns(tmp_path, caplog, how):
+    add_one(Maker, tmp_path, **how)
+    add_one(Maker, tmp_path, **how)
+    assert not closing_files(tmp_path)
+    assert "code has changed" not in caplog.text
+    assert add_one(Doubling, tmp_path) == 8
+    assert caplog.text.count("the code has changed since Doubling.add was called") == 1
+
+
+def test_a_snapshot_that_does_not_fit_into_the_timeout_is_left_out(tmp_path, caplog):
+    member = Replicated(Maker, tmp_path, config=STABLE)
+    member.call(Maker.add, "hat")
+    member.engine._runner.snapshots._dump_s = STABLE.shutdown_timeout_s
+    member.close()
+    assert not closing_files(tmp_path)
+    assert "does not fit into the timeout" in caplog.text
+
+
+def test_a_large_snapshot_is_given_up_while_its_file_is_written(tmp_path, caplog, monkeypatch):
+    member = Replicated(Maker, tmp_path, config=STABLE)
+    member.call(Maker.make, "bytes(1000)")
+    sizes, fsync = [], os.fsync
+
+    def sync_until_time_is_up(descriptor):
+        sizes.extend(path.stat().st_size for path in closing_files(tmp_path))
+        member.engine._lifecycle._at_once = bool(sizes)
+        fsync(descriptor)
+
+    monkeypatch.setattr(pieces_file, "BLOCK_BYTES", 100)
+    monkeypatch.setattr(os, "fsync", sync_until_time_is_up)
+    member.close(timeout=HANG_S)
+    assert len(sizes) == 1
+    assert not closing_files(tmp_path)
+    assert "does not fit into the timeout" in caplog.text
+
+
+@pytest.mark.parametrize("graceful", [False, True])
+def test_a_close_does_not_pickle_a_large_class_attribute_beyond_its_time(tmp_path, monkeypatch, graceful):
+    pickled = []
+
+    class Entry:
+        def __reduce__(self):
+            pickled.append(self)
+            if closing:
+                member.engine._lifecycle._at_once = True  # the time is up
+            return bytes, (bytes(100_000),)
+
+    closing = False
+    monkeypatch.setattr(Maker, "TABLE", [Entry() for _ in range(100)], raising=False)
+    member = Replicated(Maker, tmp_path, config=STABLE)
+    member.call(Maker.add, "hat")
+    pickled.clear()
+    closing = True
+    member.close(graceful=graceful, timeout=HANG_S)
+    assert 0 < len(pickled) < 20
+
+
+class Added:
+    pass
+
+
+class WithAdded(Doubling):
+    def __init__(self):
+        super().__init__()
+        self.added = Added()
+
+
+def test_after_a_deployment_is_undone_the_member_starts_from_the_former_close(tmp_path, caplog, monkeypatch):
+    add_one(Doubling, tmp_path)
+    add_one(Maker, tmp_path)
+    for _ in range(4):
+        with Replicated(WithAdded, tmp_path, config=STABLE) as member:
+            member.call(Maker.keep, "later")
+    assert len(closing_files(tmp_path)) == 4, "one for each code, and the one that the last start has loaded"
+    monkeypatch.delattr(sys.modules[__name__], "Added")
+    with Replicated(Maker, tmp_path, config=STABLE) as member:
+        assert member.read(left) == {"hat": 5, "kept": "later"}
+    assert "cannot be loaded (AttributeError" in caplog.text
+
+
+@pytest.mark.parametrize("fault", ["damaged", "of another term"])
+def test_a_closing_snapshot_that_does_not_belong_to_the_log_is_not_used(tmp_path, caplog, fault):
+    add_one(Maker, tmp_path)
+    (path,) = closing_files(tmp_path)
+    if fault == "damaged":
+        path.write_bytes(path.read_bytes()[:-1])
+    else:
+        path.rename(path.with_name(path.name.replace(f"-{1:016x}-", f"-{9:016x}-")))
+    assert add_one(Doubling, tmp_path) == 6
+    assert ("is damaged" in caplog.text) == (fault == "damaged")
+
+
+def test_a_recovery_keeps_the_closing_snapshot(tmp_path):
+    add_one(Maker, tmp_path)
+    members = free_addresses([1])
+    cluster = recover(tmp_path, 1, members[1]).cluster_id
+    with Replicated(Doubling, tmp_path, cluster=cluster, members=members, config=STABLE) as member:
+        assert member.read(left) == {"hat": 3}
+
+
+@pytest.mark.parametrize("has_lost_its_disk", [False, True])
+def test_a_member_that_missed_the_calls_before_a_deployment_gets_their_result(has_lost_its_disk):
+    with LocalCluster(3, machine=Maker, config=SHORT_PROMISES) as cluster:
+        cluster.replicas[3].read(left)
+        cluster.stop(3)
+        cluster.replicas[2].call(Maker.add, "hat")
+        cluster.stop_all()
+        cluster.machine = Doubling
+        cluster.start(1), cluster.start(2)
+        cluster.elect(1)
+        cluster.replicas[1].call(Maker.add, "hat")
+        if has_lost_its_disk:
+            shutil.rmtree(cluster.directory / "3")
+        cluster.start(3)
+        assert [member.read(left) for member in cluster.replicas.values()] == [{"hat": 5}] * 3

@@ -1,0 +1,133 @@
+"""Draws the source of a replicated class from parts that users write, and calls for it.
+
+Each version of a program adds a field in the middle of its dataclass. Where `has_rules`, it also changes what existing
+commands do.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import random
+from typing import NamedTuple
+
+HEAD = '''
+import collections, dataclasses, enum, time
+from tenure.errors import Refused
+from tenure.replicated import command
+
+def later(name, default):
+    """Adds the later versions' fields after the first one."""
+    def add(cls):
+        first, *rest = cls.__annotations__.items()
+        new = [(f"{name}{number}", object) for number in range(1, FIELDS + 1)]
+        cls.__annotations__ = dict([first, *new, *rest])
+        for field, _ in new:
+            setattr(cls, field, default())
+        return cls
+    return add
+
+class Full(Refused):
+    pass
+
+class Missing(LookupError):
+    def __init__(self, key, where):
+        super().__init__(f"{key} is not in {where}")
+        self.key = key
+
+class Tagged(ValueError):
+    def __init__(self, key):
+        super().__init__(f"bad {key}")
+
+class Color(enum.Enum):
+    RED = 1
+    BLUE = 2
+
+@dataclasses.dataclass(OPTIONS)
+@later("note", lambda: DEFAULT)
+class Item:
+    key: str
+    n: int = 0
+    color: Color = Color.RED
+
+class Node:
+    def __init__(self, key, owner):
+        self.key, self.owner, self.links = key, owner, []
+
+class Peer:
+    def __init__(self, key):
+        self.key, self.peers = key, set()
+    def __eq__(self, other):
+        return self.key == other.key
+    def __hash__(self):
+        return hash(self.key)
+'''
+
+
+class Part(NamedTuple):
+    """`change` alters the attribute `X`, given `key`, `n` and `item`."""
+
+    initial: str
+    change: str
+
+
+PARTS = {
+    "counts": Part("{}", "X[key] = X.get(key, 0) + n * STEP"),
+    "items": Part("{}", "X[key] = Item(key, n=n, color=Color(1 + n % 2))"),
+    "given": Part("[Item('first', n=1)]", "X.append(item); del X[:-4]"),
+    "keys": Part("set()", "X.symmetric_difference_update({key, (key, n % 3), frozenset({key})})"),
+    "groups": Part("collections.defaultdict(list)", "X[key].append(n)"),
+    "recent": Part("collections.deque(maxlen=3)", "X.append((key, Item(key, n=n)))"),
+    "errors": Part("[]", "X[-3:] = [*X[-2:], [Missing(key, n), Tagged(key), OSError(2, key), KeyError(key)][n % 4]]"),
+    "ring": Part("[]", "X.append(Node(key, self)); X[-1].links += X[-3:]; X[0].links.append(X[-1])"),
+    "serial": Part("0", "X += STEP"),
+    "peers": Part("{}", "X.setdefault(key, Peer(key)).peers.add(X[key])"),  # pickle cannot load it
+}
+ENDINGS = {
+    "succeeds": "return n, item, len(key)",
+    "refuses": "raise Full(key, n=n)",
+    "declared": "raise Missing(key, n)",
+    "fails": "raise ZeroDivisionError(key)",
+}
+FORMS = ("", "frozen=True", "slots=True", "frozen=True, slots=True")
+DEFAULTS = ("'none'", "dataclasses.field(default_factory=list)")
+
+
+@dataclasses.dataclass
+class Program:
+    source: str
+    names: list[str]
+    has_rules: bool
+
+    def text(self, version: int) -> str:
+        return f"FIELDS = {version}\nSTEP = {1 + version * self.has_rules}\n{self.source}"
+
+
+def draw(chance: random.Random) -> Program:
+    """Each part lives in the object, in the class or in a mixin."""
+    names = [name for name in PARTS if chance.random() < (0.25 if name == "peers" else 0.7)] or ["counts"]
+    bodies = {"Mixin": ["pass"], "State": []}
+    constructor = ["self.calls = 0"]
+    for name in names:
+        initial, change = PARTS[name]
+        cls, is_in_class = chance.choice(list(bodies)), chance.random() < 0.4
+        (bodies[cls] if is_in_class else constructor).append(f"{'' if is_in_class else 'self.'}{name} = {initial}")
+        holder = chance.choice([cls, "type(self)"]) if is_in_class else "self"
+        bodies[cls] += [
+            "@command(raises=LookupError)",
+            f"def change_{name}(self, key, n, item, ending, pause_s=0):",
+            "    time.sleep(pause_s)",
+            "    self.calls += 1",
+            f"    {change.replace('X', f'{holder}.{name}')}",
+            *(f"    if ending == {ending!r}: {statement}" for ending, statement in ENDINGS.items()),
+        ]
+    bodies["State"] += ["def __init__(self):", *(f"    {line}" for line in constructor)]
+    head = HEAD.replace("OPTIONS", chance.choice(FORMS)).replace("DEFAULT", chance.choice(DEFAULTS))
+    classes = [f"class {cls}({'Mixin' * (cls == 'State')}):\n    " + "\n    ".join(bodies[cls]) for cls in bodies]
+    # Without snapshots, a start runs all calls again, so they must go on doing what they did.
+    return Program("\n".join([head, *classes, ""]), names, has_rules="peers" not in names)
+
+
+def draw_call(chance: random.Random, program: Program) -> list:
+    """Returns the method, the key, the number and the ending."""
+    ending = chance.choices(list(ENDINGS), [12, 2, 2, 1])[0]
+    return [f"change_{chance.choice(program.names)}", chance.choice("abcd"), chance.randrange(100), ending]

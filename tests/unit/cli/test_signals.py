@@ -1,0 +1,40 @@
+"""How `tenure serve` waits for signals. It runs in a process of its own, since it installs handlers."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+from tests.harness.waiting import HANG_S
+
+BEGIN = "import signal, threading; from tenure.cli.serve import Signals; signals = Signals()\n"
+
+
+def run(program):
+    subprocess.run([sys.executable, "-c", BEGIN + program], check=True, timeout=HANG_S)
+
+
+def test_a_timeout_that_passes_as_the_wait_begins_ends_the_wait():
+    """A tiny timeout stands for a pause of the process at that instant."""
+    run("""
+for _ in range(20_000):
+    signal.raise_signal(signal.SIGUSR1)
+    assert signals.wait(1) == signal.SIGUSR1
+    assert signals.wait(1e-9) is None
+""")
+
+
+def test_a_signal_ends_the_wait_and_none_is_lost():
+    """Python runs no handler for a signal that comes just before the wait blocks, until another interrupts the wait."""
+    run("""
+signal.signal(signal.SIGALRM, lambda *_: None)
+signal.setitimer(signal.ITIMER_REAL, 1, 1)
+threading.Timer(0.05, signal.pthread_kill, (threading.get_ident(), signal.SIGTERM)).start()
+while (arrived := signals.wait(3600)) is None:
+    pass
+signal.setitimer(signal.ITIMER_REAL, 0)
+assert arrived == signal.SIGTERM
+for number in (signal.SIGINT, signal.SIGTERM):
+    signal.raise_signal(number)
+assert [signals.wait(3600), signals.wait(3600), signals.wait(0.01)] == [signal.SIGINT, signal.SIGTERM, None]
+""")

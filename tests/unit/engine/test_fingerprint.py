@@ -1,0 +1,117 @@
+"""Which changes of a program change the fingerprint of its state machine."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import types
+
+import pytest
+
+from tenure.engine._runtime.fingerprint import Reach
+
+RULES = """
+FEE = 3
+def fee(): return FEE
+def late(): return 1
+def unused(): return 2
+"""
+PROGRAM = """
+from __future__ import annotations
+import dataclasses, enum, functools, logging, os, threading, time
+import shop_rules
+
+LIMIT, PRICES, KINDS = 500, {"hat": [30]}, frozenset({"a", "b", "c"})
+STARTED, seen, calls = (time.time(), os.getpid()), [object()], os.getpid()
+member = os.getpid()
+log = logging.getLogger(str(os.getpid()))
+
+class Proxy:
+    def __getattribute__(self, name): raise SystemExit("the walk ran the user's code")
+lazy = Proxy()
+
+class Size(enum.Enum):
+    SMALL = "s"
+
+@dataclasses.dataclass
+class Order:
+    n: int = 7
+    def total(self): return self.n * 11
+
+exec(f"def salted(self): return {hash('salt')}")  # as attrs does for a frozen class
+Order.__hash__ = salted
+
+@functools.cache
+def rounded(n): return n // 13
+
+def checked(function):
+    def wrapper(self): return function(self) + 17
+    return wrapper
+
+def on_hat(): return 19
+handlers = {"hat": on_hat}
+
+class Base:
+    @property
+    def tax(self): return 23
+
+class Shop(Base):
+    DISCOUNT = 29
+    lock = threading.Lock()
+    def __init__(self): self.started = STARTED
+    def sell(self, orders: list[Order], extra=31):
+        global calls
+        from shop_rules import late
+        calls += 1
+        log.info(seen, lazy)
+        return LIMIT, PRICES, KINDS, Size, shop_rules.fee(), rounded(1), handlers, late(), [x in {"u", "v"} for x in ()]
+    @checked
+    def wrapped(self): return 37
+    def buyer_of(self, order): return order.member
+
+def unrelated(): return 41
+"""
+
+
+def fingerprint_of(monkeypatch, old="", new=""):
+    assert old in RULES + PROGRAM
+    for name, source in (("shop_rules", RULES), ("shop_program", PROGRAM)):
+        monkeypatch.setitem(sys.modules, name, module := types.ModuleType(name))
+        exec(source.replace(old, new), vars(module))
+    return Reach(module.Shop()).fingerprint
+
+
+@pytest.mark.parametrize(
+    "old",
+    ["= 3", "return 1\n", "500", "[30]", '"c"', '"s"', "= 7", "11", "13", "17", "19", "23", "29", "31", "37", '"v"'],
+)
+def test_a_change_of_what_the_class_reaches_counts(monkeypatch, old):
+    new = old.replace('"', '"x', 1) if '"' in old else old.replace("1", "9").replace("3", "8").replace("7", "6")
+    assert fingerprint_of(monkeypatch, old, new if new != old else old + "0") != fingerprint_of(monkeypatch)
+
+
+@pytest.mark.parametrize(("old", "new"), [("41", "42"), ("return 2\n", "return 3\n"), ("class Base", "\n\nclass Base")])
+def test_other_code_and_line_numbers_do_not(monkeypatch, old, new):
+    assert fingerprint_of(monkeypatch, old, new) == fingerprint_of(monkeypatch)
+
+
+def test_a_collaborator_of_the_object_counts():
+    class Machine:
+        def __init__(self, rule):
+            self.rule = rule
+
+    assert Reach(Machine(lambda: 1)).fingerprint != Reach(Machine(lambda: 2)).fingerprint
+
+
+@pytest.mark.system
+def test_processes_agree_whatever_their_hash_seed_folder_and_way_of_starting(tmp_path):
+    show = "from tenure.engine._runtime.fingerprint import Reach; print(Reach(Shop()).fingerprint)"
+    printed = set()
+    for seed, start in enumerate((["program.py"], ["-c", "import program"], ["-m", "program"])):
+        (folder := tmp_path / str(seed)).mkdir()
+        (folder / "shop_rules.py").write_text(RULES)
+        (folder / "program.py").write_text(PROGRAM + show)
+        environment = os.environ | {"PYTHONHASHSEED": str(seed)}
+        printed.add(subprocess.check_output([sys.executable, *start], cwd=folder, env=environment))
+    assert len(printed) == 1
