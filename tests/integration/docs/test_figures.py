@@ -1,0 +1,57 @@
+"""In the tables of figures, each ratio is the quotient of the two values before it."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+import pytest
+
+from .documents import ROOT
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+FIGURE = re.compile(r"(1/)?([\d,]+(?:\.(\d+))?)(?: (ns|us|ms|s)\b)?")
+SECONDS = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1.0, None: 1.0}
+
+
+def bounds(cell: str) -> tuple[float, float]:
+    """The least and the greatest number that round to the figure with which the cell begins."""
+    found = FIGURE.match(cell)
+    assert found, f"{cell!r} is no figure"
+    is_inverse, digits, decimals, unit = found.groups()
+    number, error = float(digits.replace(",", "")), 0.5 / 10 ** len(decimals or "")
+    low, high = (number - error) * SECONDS[unit], (number + error) * SECONDS[unit]
+    return (1 / high, 1 / low) if is_inverse else (low, high)
+
+
+def is_quotient(dividend: str, divisor: str, ratio: str) -> bool:
+    (least, most), (least_divisor, most_divisor), (low, high) = map(bounds, (dividend, divisor, ratio))
+    return low <= most / least_divisor and least / most_divisor <= high
+
+
+def divisions(page: str) -> Iterator[tuple[str, str, str]]:
+    """The dividend, the divisor and the ratio of each row that has a ratio."""
+    for table in re.findall(r"(?:^\|.*\n)+", (ROOT / page).read_text(encoding="utf-8"), re.MULTILINE):
+        head, _, *rows = ([cell.strip() for cell in line.split("|")] for line in table.splitlines())
+        if "ratio" in head:
+            column = head.index("ratio")
+            is_saving = head[column - 1] == "p50 of ReadIndex"  # that table says how many times a lease is faster
+            for value, reference, ratio in (row[column - 2 : column + 1] for row in rows if row[column]):
+                yield (reference, value, ratio) if is_saving else (value, reference, ratio)
+
+
+@pytest.mark.parametrize("page", ["README.md", "docs/benchmarks.md"])
+def test_each_ratio_is_the_quotient_of_its_values(page: str) -> None:
+    rows = list(divisions(page))
+    assert len(rows) >= 10
+    assert [row for row in rows if not is_quotient(*row)] == []
+
+
+def test_only_rounding_may_separate_a_ratio_from_the_quotient() -> None:
+    assert is_quotient("47,556 requests/s", "53,333 requests/s (Redis 8.8.0)", "0.89")
+    assert not is_quotient("47,556 requests/s", "53,333 requests/s (Redis 8.8.0)", "0.90")
+    assert is_quotient("623 ns", "2.86 ms (ReadIndex)", "1/4,596")
+    assert not is_quotient("623 ns", "2.86 ms (ReadIndex)", "1/4,620")
+    assert not is_quotient("623 ns", "2.86 us (ReadIndex)", "1/4,596")
