@@ -13,7 +13,9 @@ the steps and then lets the signal end the process. Until then no handler of our
 Every handler is watched, but a module-level function that wraps uvicorn's is never freed. So wrapping gets a warning.
 
 A worker of uvicorn that stops for another reason, such as Ctrl-C, takes the ordinary exit. Its parent's SIGTERM arrives
-in the middle of that, so there the handler takes the steps too, unless a second Ctrl-C has come.
+in the middle of that, so there the handler takes the steps too, unless a second Ctrl-C has come. The steps wait for
+other threads, and the interrupted code may hold a lock that those need, such as one of `threading` or `logging`. So
+that signal is postponed until the main thread itself waits.
 """
 
 from __future__ import annotations
@@ -32,8 +34,10 @@ from typing import TYPE_CHECKING
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
+from tenure._process.greenlets import unpatched
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, main_stack, stack_of
+from tenure._process.waiting import thread_id
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -48,6 +52,11 @@ logger = get_logger("tenure.background")
 
 IS_FREE_THREADED = "t" in getattr(sys, "abiflags", "")
 IDLE_POOLS_S = 0.5  # in which Python joins the threads of idle pools
+POSTPONEMENT_S = 0.05
+MAX_POSTPONEMENTS = 20  # a main thread that never waits must end too
+
+start_new_thread = unpatched("_thread", "start_new_thread")  # it needs no lock of `threading`
+sleep = unpatched("time", "sleep")
 
 # Modules add their steps when they are imported. A step may be called repeatedly, and in a child that has not used it.
 pausing_work: list[Callable[[], object]] = []
@@ -67,6 +76,7 @@ class Ending:
     def __init__(self) -> None:
         self.has_begun = self.outlasts_sigterm = False
         self._paused_until = 0.0
+        self._interrupted: list[tuple[FrameType, int]] = []  # the frame and instruction of each postponed SIGTERM
         with contextlib.suppress(RuntimeError):  # the main thread has ended already
             threading._register_atexit(self._after_main_thread)  # type: ignore[attr-defined]
         atexit.register(finish)
@@ -78,6 +88,18 @@ class Ending:
     def is_pausing(self) -> bool:
         """Whether no new work may begin, because the program may be about to end."""
         return now_s() < self._paused_until
+
+    def postpone_sigterm(self, frame: FrameType) -> bool:
+        """Have SIGTERM sent again, unless the last one has interrupted the same instruction. Returns whether it is."""
+        position = (frame, frame.f_lasti)
+        if position in self._interrupted[-1:] or len(self._interrupted) >= MAX_POSTPONEMENTS:
+            return False
+        self._interrupted.append(position)
+        try:
+            start_new_thread(send_sigterm_later, (thread_id(),))
+        except RuntimeError:  # the interpreter starts no more threads
+            return False
+        return True
 
     def _after_main_thread(self) -> None:
         self.has_begun = True
@@ -184,12 +206,21 @@ def after_handler(key: int, watched: set[int], told: list[bool]) -> None:
             signal.signal(signal.SIGTERM, end_by_sigterm)
 
 
+def send_sigterm_later(thread: int) -> None:
+    sleep(POSTPONEMENT_S)
+    signal.pthread_kill(thread, signal.SIGTERM)
+
+
 def end_by_sigterm(number: int, frame: FrameType | None) -> None:
+    is_exiting = (ending := endings.if_made()) is not None and ending.outlasts_sigterm
+    is_from_server = is_called_by(stack_of(frame), *KNOWN.raising)
+    if is_exiting and not is_from_server and frame is not None and endings.get().postpone_sigterm(frame):
+        return
     try:
         signal.signal(number, lambda *_: None)  # systemd and the server's parent may each send one
-        if is_exiting := (ending := endings.if_made()) is not None and ending.outlasts_sigterm:
+        if is_exiting:
             signal.signal(signal.SIGINT, signal.default_int_handler)  # that of asyncio would only cancel a task
-        if is_exiting or is_called_by(stack_of(frame), *KNOWN.raising):  # else the program may have gone on
+        if is_exiting or is_from_server:  # else the program may have gone on
             finish()
             take(closing[::-1])
     finally:

@@ -188,6 +188,29 @@ def test_a_second_ctrl_c_ends_workers_that_got_sigterm_during_their_lifespan(sta
     parent.wait(HANG_S / 2)  # a worker would wait for the run for `HANG_S`
 
 
+EXITING_WORKER = """
+import signal, threading, uvicorn, uvicorn._subprocess
+store.lock("export", ttl=3600).acquire()
+ending = pkgutil.resolve_name("tenure._process.ending")
+ending.closing.insert(0, Path("closed").touch)
+starting.append(ending.watch_sigterm)
+config = uvicorn.Config(app, port=0, limit_max_requests=0)
+uvicorn._subprocess.subprocess_started(config, uvicorn.Server(config).run, None, None)
+with threading._active_limbo_lock:  # as in `threading.enumerate`; no thread can end without it
+    signal.raise_signal(signal.SIGTERM)
+"""
+
+
+@pytest.mark.parametrize(
+    "rest",
+    ["threading.Thread(target=time.sleep, args=[3600]).start()", "while True: (lambda: time.sleep(0.001))()"],
+    ids=["waits", "stays busy"],
+)
+def test_sigterm_ends_an_exiting_worker_whose_main_thread_holds_a_lock(start, tmp_path, rest):
+    assert start(EXITING_WORKER + rest).wait(HANG_S) == -signal.SIGTERM
+    assert (tmp_path / "closed").exists()
+
+
 @pytest.mark.parametrize("sender", ["its user", "its user, by a file", "another user"])
 def test_a_parent_heeds_only_the_reports_of_its_own_user(monkeypatch, sender):
     monkeypatch.setattr(supervision, "IS_LINUX", "file" not in sender)
