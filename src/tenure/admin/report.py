@@ -63,6 +63,7 @@ class MemberReport:
         self._facts = dict(facts)
         self._extras = extras
         self.further_notices: Callable[[], Iterable[Notice]] = tuple  # notices from outside the engine
+        self._is_replaced: Callable[[], bool] = bool  # whether `tenure recover` has replaced this member's cluster
         self._started = time.monotonic()
         self._started_ns = now_ns()
         engine = coordinator.engine
@@ -149,8 +150,8 @@ class MemberReport:
             return {}
 
     def healthy(self) -> bool:
-        """Whether this member takes part, knows a leader and is not stuck, in every group."""
-        return all(map(healthy, self._groups or [self.coordinator.engine]))
+        """Whether this member takes part, knows a leader and is neither stuck nor replaced, in every group."""
+        return not self._is_replaced() and all(map(healthy, self._groups or [self.coordinator.engine]))
 
     def leads(self) -> bool:
         """Whether this member leads the first group, which serves the Redis and DynamoDB clients."""

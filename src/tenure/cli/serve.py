@@ -361,7 +361,9 @@ class ServedMember:
                 self.dynamodb = serve_dynamodb(settings, self.coordinator, self.group)
             report = MemberReport(self.coordinator, facts=self._facts(), extras=self._extras)
             if self.group is not None:
-                report.further_notices = self.group.map.notices
+                group_map = self.group.map
+                report.further_notices = group_map.notices
+                report._is_replaced = lambda: group_map.is_replaced
             self.control = MemberControl(
                 self.engine,
                 admins={id: one.admin for id, one in settings.members.items() if one.admin is not None},

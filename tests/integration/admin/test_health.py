@@ -109,8 +109,8 @@ def test_a_member_that_receives_a_snapshot_stays_healthy():
 
 def test_only_the_leader_answers_health_leader_with_200():
     with served(3, redis=True) as (cluster, endpoints):
-        assert ask(endpoints[1], "/health/leader") == (200, {"healthy": True, "leads": True})
-        assert ask(endpoints[2], "/health/leader") == (503, {"healthy": True, "leads": False})
+        wait_until(lambda: ask(endpoints[1], "/health/leader") == (200, {"healthy": True, "leads": True}))
+        wait_until(lambda: ask(endpoints[2], "/health/leader") == (503, {"healthy": True, "leads": False}))
         cluster.engines[1].transfer_leadership(2)
         wait_until(lambda: [ask(endpoints[id], "/health/leader", "HEAD")[0] for id in (1, 2, 3)] == [503, 200, 503])
         assert ask(endpoints[2], "/health/leader", "POST")[0] == 405

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import http.client
 import json
 import os
 import shutil
@@ -43,6 +44,12 @@ def master_port(shop, asked):
         return wire.call("CLUSTER", "SLOTS")[0][2][1]
 
 
+def health(shop, id, path):
+    with contextlib.closing(http.client.HTTPConnection(shop.address(id, "admin"), timeout=HANG_S)) as connection:
+        connection.request("HEAD", path)
+        return connection.getresponse().status
+
+
 def with_successor(shop):
     """Recover a copy of the stopped OLD as NEW, and give OTHER a file with both."""
     shutil.copytree(shop.folder / str(OLD), shop.folder / str(NEW))
@@ -78,8 +85,9 @@ def test_g13_no_client_returns_to_a_replaced_cluster(tmp_path):
         assert master_port(shop, OTHER) == 0
         wait_until(lambda: "group_split" in notices_of(shop.status(OLD)), "the old member has heard of it")
         with shop.wire(OLD) as wire:
-            assert is_down(reply := wire.call("GET", KEY))
-            assert b"wipe" in reply
+            wait_until(lambda: is_down(reply := wire.call("GET", KEY)) and b"wipe" in reply, "the map is published")
+        shop.leader_id(among=[OLD])
+        assert health(shop, OLD, "/health") == health(shop, OLD, "/health/leader") == 503
         with pytest.raises(ClientError, match="has replaced"):
             shop.sdk(OLD).describe_table(TableName=shop.name_in(0, "table"))
         with tenure.connect(everywhere) as store, pytest.raises(tenure.errors.Timeout):
@@ -89,6 +97,7 @@ def test_g13_no_client_returns_to_a_replaced_cluster(tmp_path):
         wait_until(lambda: master_port(shop, OTHER) == shop.port(NEW, "redis"))
         with tenure.connect(everywhere, timeout=HANG_S) as store:
             assert store[KEY] == b"after"
+        wait_until(lambda: health(shop, NEW, "/health/leader") == health(shop, OTHER, "/health/leader") == 200)
         assert "wipe" in run("status", shop.address(OTHER, "admin"), *LONGEST, exit_code=1)
         shop.kill(OLD)
         wait_until(lambda: "group_split" not in notices_of(shop.status(OTHER)))
