@@ -80,7 +80,10 @@ class Attributes:
         """Return the whole state. `writer` is a new one for the owner."""
         values = {name: value for name, value in dict(vars(self.owner)).items() if not self._is_placeholder(name)}
         of_class = None if self.of_class is None else self.of_class.changed(writer.between_frames)
-        return writer.dumps((values, sorted(self._announced), self._unreadable), of_class)
+        data = writer.dumps((values, sorted(self._announced), self._unreadable), of_class)
+        if self.of_class is not None:
+            self.of_class.check_sentinels(writer.classes)
+        return data
 
     def can_be_copied(self, writer: Writer) -> bool:
         """Whether a copy of what `writer` has written would run no `__del__`, and would consist of new objects."""

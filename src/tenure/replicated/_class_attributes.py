@@ -19,13 +19,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
-from tenure.engine._runtime.fingerprint import SCALARS, is_special
+from tenure.engine._runtime.fingerprint import MAX_ITEMS, SCALARS, is_special
 from tenure.replicated._lengths import CONTAINERS, LENGTHS
 from tenure.replicated._pickling import Writer
 from tenure.replicated._unpickling import loads
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from tenure.engine._runtime.fingerprint import Reach
 
@@ -78,6 +78,17 @@ def is_data(name: str, value: object) -> bool:
 
 
 def outline_of(value: Any) -> object:
+    """A small dictionary or list shows changes of its values, too."""
+    outline = flat_outline_of(value)
+    if isinstance(outline, int) and outline <= MAX_ITEMS and isinstance(value, dict | list):
+        items = list(dict.values(value)) if isinstance(value, dict) else list.copy(value)
+        return [flat_outline_of(item) for item in items]
+    return outline
+
+
+def flat_outline_of(value: Any) -> object:
+    if type(value) in (str, bytes):  # a cache may have large ones
+        return hex(hash(value))
     if type(value) in SCALARS or type(value) is itertools.count:
         return hex(value) if type(value) is int else repr(value)
     return len(value) if issubclass(type(value), CONTAINERS) and type(value).__len__ in LENGTHS else None
@@ -95,6 +106,8 @@ class ClassAttributes:
         self._others = [cls for cls in reach.classes if cls not in self._own and not issubclass(cls, enum.Enum)]
         self._globals = (*reach.counters, *reach.containers)
         self._maybe_caches = reach.containers
+        self._sentinels = sorted(reach.sentinels)
+        self._has_copied_sentinel = False
         self._shared: set[type] = set()
         self._reported: set[Key] = set()
         with opening.get():
@@ -111,7 +124,22 @@ class ClassAttributes:
     @property
     def is_whole(self) -> bool:
         """Whether snapshots lack no change that is likely to be state."""
-        return self._reported <= self._maybe_caches
+        return self._reported <= self._maybe_caches and not self._has_copied_sentinel
+
+    def check_sentinels(self, stored_classes: Iterable[type]) -> None:
+        """Report a snapshot that may have a copy of a constant such as `FREE = object()`."""
+        had_copied, self._has_copied_sentinel = self._has_copied_sentinel, False
+        if self._sentinels and object in stored_classes:
+            self._has_copied_sentinel = True
+            if not had_copied:
+                logger.error(
+                    "member %d: the state of %s has a bare object(), and its copy in a snapshot is not %s. Store None "
+                    "or a member of an Enum, which keep their identity",
+                    self._member_id,
+                    type(self._owner).__name__,
+                    " or ".join(self._sentinels),
+                    extra={"event": "class_attribute", "member": self._member_id},
+                )
 
     def _keys(self) -> list[Key]:
         classes = (*self._own, *self._others)

@@ -158,3 +158,30 @@ def test_a_container_of_the_module_may_be_a_cache_so_it_is_only_warned_of(load, 
         member.call(cls.issue)
     assert [one.levelname for one in caplog.records if "global banking.memo has changed" in one.message] == ["WARNING"]
     assert list(tmp_path.glob("closed-*"))
+
+
+@pytest.mark.parametrize("table", ["{0: 0}", "[0]"])
+def test_a_change_that_keeps_the_length_of_a_container_is_reported_too(load, tmp_path, caplog, table):
+    for runs in (1, 2):
+        module = load(("issued = 0", f"issued = {table}"), ("issued += 1", "issued[0] += 1"))
+        with Replicated(module.Bank, tmp_path, config=STABLE) as member:
+            member.call(module.Bank.issue)
+        assert module.Ticket.issued[0] == runs
+        assert caplog.text.count("Ticket.issued has changed") == runs
+
+
+@pytest.mark.parametrize("name", ["FREE", "self.FREE"])
+def test_a_stored_sentinel_is_reported_and_a_close_does_not_copy_it(load, tmp_path, caplog, name):
+    definition = ("import itertools", "import itertools; FREE = object()")
+    if name != "FREE":
+        definition = ("LIMIT = 500", "FREE = object()")
+    use = ("Ticket.issued += 1", f"return vars(self).setdefault('seat', {name}) is {name}")
+    cls = load(definition, use).Bank
+    with Replicated(cls, tmp_path, config=STABLE) as member:
+        member.call(cls.pay, "ann")
+    assert list(tmp_path.glob("closed-*")), "one that is not stored does no harm"
+    for runs in (1, 2):
+        cls = load(definition, use).Bank
+        with Replicated(cls, tmp_path, config=STABLE) as member:
+            assert member.call(cls.issue)
+        assert caplog.text.count("is not FREE") == runs

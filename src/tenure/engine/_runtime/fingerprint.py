@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-__all__ = ["SCALARS", "Reach", "is_special"]
+__all__ = ["MAX_ITEMS", "SCALARS", "Reach", "is_special"]
 
 SCALARS = frozenset(
     {type(None), bool, int, float, complex, str, bytes, range, decimal.Decimal, fractions.Fraction, re.Pattern}
@@ -76,6 +76,7 @@ class Reach:
         assigned: the names of the attributes and globals that the code assigns to or deletes.
         counters: the globals in which the code counts, each as its module and its name.
         containers: the dictionaries, lists and sets among the globals that it uses, likewise.
+        sentinels: the names of the constants that are a bare `object()`.
         assigns_by_text: whether the code calls `setattr` or `delattr`, so that `assigned` is incomplete.
     """
 
@@ -90,6 +91,7 @@ class Reach:
         self.assigned: set[str] = set()
         self.counters: set[tuple[types.ModuleType, str]] = set()
         self.containers: set[tuple[types.ModuleType, str]] = set()
+        self.sentinels: set[str] = set()
         self.assigns_by_text = False
         for base in root.__mro__[:-1]:
             self._follow(base)
@@ -204,6 +206,8 @@ class Reach:
         elif name.isupper() and type(value) in (dict, list, set):
             _, text = first_descriptions.setdefault(id(value), (value, digest(self._text(value, is_constant=True))))
             self._constants.add((name, f"{scope}.{name}={text}"))
+        elif type(value) is object and name.isidentifier():
+            self.sentinels.add(name)
 
     def _code_of(self, value: Any, depth: int = 0) -> str | None:
         """Follow the code that a value stands for, and describe it. None if it is only data."""
