@@ -80,7 +80,7 @@ def test_unchanged_code_skips_the_failing_commands_that_a_stop_has_left(clusters
     cluster.leading_engine().propose(b"add ada 5")
     index = stop_behind(cluster, b"raise KeyError", b"add ada 1", b"raise KeyError", graceful=graceful)
     cluster.start_all()
-    cluster.elect(size)
+    cluster.elect(max(cluster.engines, key=lambda id: (cluster.engines[id].status().last_index, id)))  # one may lag
     assert same_everywhere(cluster) == {"ada": 6}
     assert State.FAILED not in [engine.state for engine in cluster.engines.values()]
     assert f"index {index} is skipped for good" in caplog.text

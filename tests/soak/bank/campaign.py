@@ -131,10 +131,8 @@ class Campaign(contextlib.AbstractContextManager):
         old = [id for id in IDS if id not in self.upgraded]
         id = self.leader() if self.leader() in old else old[0]
         self.members[id].stop()
-        self.members[id].end()
         self.upgraded.add(id)
-        self.start(id)
-        self.advance(10, id)
+        self.kill(id)  # the others first decide the failing commands that it has left, which new code may not skip
         kind = "audit" if len(self.upgraded) == len(IDS) else "unavailable"
         wait_until(lambda: self.done() and self.events[kind], f"the new command ends as {kind}")
 
