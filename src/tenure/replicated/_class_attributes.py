@@ -123,8 +123,8 @@ class ClassAttributes:
 
     @property
     def is_whole(self) -> bool:
-        """Whether snapshots lack no change that is likely to be state."""
-        return self._reported <= self._maybe_caches and not self._has_copied_sentinel
+        """Whether snapshots lack no change that may be state."""
+        return not self._reported and not self._has_copied_sentinel
 
     def check_sentinels(self, stored_classes: Iterable[type]) -> None:
         """Report a snapshot that may have a copy of a constant such as `FREE = object()`."""

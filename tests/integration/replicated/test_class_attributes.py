@@ -152,11 +152,23 @@ def test_members_that_share_the_class_say_so(load, caplog):
         assert "LIMIT" not in caplog.text
 
 
-def test_a_container_of_the_module_may_be_a_cache_so_it_is_only_warned_of(load, tmp_path, caplog):
-    cls = load(("class Ticket:", "memo = {}\nclass Ticket:"), ("Ticket.issued += 1", "memo[1] = 1")).Bank
+MEMO = ("class Ticket:", "memo = {}\nclass Ticket:")
+
+
+def test_a_changed_container_of_the_module_is_warned_of_and_survives_a_close(load, tmp_path, caplog):
+    for runs in (1, 2):
+        module = load(MEMO, ("Ticket.issued += 1", "memo[len(memo)] = 1"))
+        with Replicated(module.Bank, tmp_path, config=STABLE) as member:
+            member.call(module.Bank.issue)
+        assert len(module.memo) == runs
+    levels = [one.levelname for one in caplog.records if "global banking.memo has changed" in one.message]
+    assert levels == ["WARNING"] * 2, "it may be a cache"
+
+
+def test_a_container_of_the_module_that_is_only_read_allows_the_snapshot_of_a_close(load, tmp_path):
+    cls = load(MEMO, ("Ticket.issued += 1", "memo.get(1)")).Bank
     with Replicated(cls, tmp_path, config=STABLE) as member:
         member.call(cls.issue)
-    assert [one.levelname for one in caplog.records if "global banking.memo has changed" in one.message] == ["WARNING"]
     assert list(tmp_path.glob("closed-*"))
 
 
