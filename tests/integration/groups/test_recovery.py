@@ -44,10 +44,11 @@ def master_port(shop, asked):
         return wire.call("CLUSTER", "SLOTS")[0][2][1]
 
 
-def health(shop, id, path):
-    with contextlib.closing(http.client.HTTPConnection(shop.address(id, "admin"), timeout=HANG_S)) as connection:
-        connection.request("HEAD", path)
-        return connection.getresponse().status
+def health(shop, id, path, port="admin"):
+    with contextlib.closing(http.client.HTTPConnection(shop.address(id, port), timeout=HANG_S)) as connection:
+        connection.request("GET", path)
+        with connection.getresponse() as response:
+            return response.status
 
 
 def with_successor(shop):
@@ -88,6 +89,7 @@ def test_g13_no_client_returns_to_a_replaced_cluster(tmp_path):
             wait_until(lambda: is_down(reply := wire.call("GET", KEY)) and b"wipe" in reply, "the map is published")
         shop.leader_id(among=[OLD])
         assert health(shop, OLD, "/health") == health(shop, OLD, "/health/leader") == 503
+        assert health(shop, OLD, "/", "dynamodb") == 503
         with pytest.raises(ClientError, match="has replaced"):
             shop.sdk(OLD).describe_table(TableName=shop.name_in(0, "table"))
         with tenure.connect(everywhere) as store, pytest.raises(tenure.errors.Timeout):
@@ -98,6 +100,7 @@ def test_g13_no_client_returns_to_a_replaced_cluster(tmp_path):
         with tenure.connect(everywhere, timeout=HANG_S) as store:
             assert store[KEY] == b"after"
         wait_until(lambda: health(shop, NEW, "/health/leader") == health(shop, OTHER, "/health/leader") == 200)
+        wait_until(lambda: health(shop, NEW, "/", "dynamodb") == 200)
         assert "wipe" in run("status", shop.address(OTHER, "admin"), *LONGEST, exit_code=1)
         shop.kill(OLD)
         wait_until(lambda: "group_split" not in notices_of(shop.status(OTHER)))

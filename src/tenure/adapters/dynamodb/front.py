@@ -63,7 +63,8 @@ class Front:
             if method == "POST":
                 return finished(refusal(ApiError("AccessDeniedException", PAGES, status=403)), headers)
         if method == "GET":
-            if getattr(self.service.space, "healthy", True):
+            is_replaced = self.router is not None and self.router.forwarder.is_replaced
+            if getattr(self.service.space, "healthy", True) and not is_replaced:
                 return Response(200, common(headers), b"healthy: %s " % headers.get(b"host", b""))
             return Response(503, common(headers), UNHEALTHY)
         if method == "OPTIONS":
