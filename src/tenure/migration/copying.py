@@ -137,12 +137,13 @@ def require_contents(source: Server | DumpFile, copier: Copier, progress: Progre
     """Raise `NothingFound` if there is nothing to copy and nothing to report."""
     if any(copier.supported(source.entries(progress, "looking for keys"))) or copier.report.refused:
         return
-    if source.libraries():
+    if source.libraries() or (isinstance(source, DumpFile) and source.is_base_of_log):
         return
+    if copier.left_out is not None and not copier.left_out.databases.keys().isdisjoint(copier.left_out.skipped):
+        raise NothingFound(f"{source.name} has no keys outside the skipped databases: check --skip-database")
     if isinstance(source, Server):
         raise NothingFound(f"{source.name} has no keys: check the address, and whether the server has lost its data")
-    if not source.is_base_of_log:
-        raise NothingFound(f"{source.name} has no keys, or only expired ones: check that it is the latest dump")
+    raise NothingFound(f"{source.name} has no keys, or only expired ones: check that it is the latest dump")
 
 
 def take_over(target: Server, *, replace: bool) -> None:
