@@ -177,13 +177,16 @@ def test_a_rolling_change_of_build_under_load(tmp_path: Path, book: Book, seed: 
         check_cluster(cluster, book)
 
 
+def repeats_after_lost_answers(packages: Path) -> bool:
+    files = (packages.parent / "cython/tenure/_host").rglob("*.pxd")
+    return any("member_reconnected" in file.read_text() for file in files)
+
+
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(900)
 def test_either_build_forwards_to_the_other_across_resets(tmp_path: Path, seed: int, former: Path) -> None:
     """Each member leads in turn. Fails when one build misreads the other's repetitions, cancellations or answers."""
-    if not any(
-        "member_reconnected" in file.read_text() for file in (former.parent / "cython/tenure/_host").rglob("*.pxd")
-    ):
+    if not repeats_after_lost_answers(former):
         pytest.skip("that build does not repeat a command whose answer was lost with the leader's connection")
     report = BrokenConnections(tmp_path, seed, former={1: former}).run(rounds=2)
     print(report)
@@ -213,7 +216,11 @@ def test_a_former_follower_that_does_not_notice_silence_takes_no_job(tmp_path: P
         cluster.network.silence((1, 2))
         wait_until(lambda: cluster.status(1)["counters"]["waiting"] == 0, "the leader cancels the blocked command")
         producer.call("RPUSH", "jobs", "one")
+        assert producer.call("LLEN", "jobs") == 1
         cluster.network.drop((1, 2))
+        if not repeats_after_lost_answers(former):  # it repeats only when its own connection breaks
+            cluster.converge()
+            cluster.network.drop((2, 1))
         assert worker.reply() == [b"jobs", b"one"]
 
 
