@@ -37,7 +37,6 @@ from tenure._process.forks import PerProcess
 from tenure._process.greenlets import unpatched
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, main_stack, stack_of
-from tenure._process.waiting import thread_id
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -57,6 +56,7 @@ MAX_POSTPONEMENTS = 20  # a main thread that never waits must end too
 
 start_new_thread = unpatched("_thread", "start_new_thread")  # it needs no lock of `threading`
 sleep = unpatched("time", "sleep")
+thread_id = unpatched("_thread", "get_ident")  # not that of `waiting`, which would make the keeper import asyncio
 
 # Modules add their steps when they are imported. A step may be called repeatedly, and in a child that has not used it.
 pausing_work: list[Callable[[], object]] = []
