@@ -32,7 +32,7 @@ from typing import TYPE_CHECKING
 
 import options
 
-from tenure._bench.timing import median_round
+from tenure._bench import timing  # processes with a former release import this script too, and lack some names
 from tenure.coordinator import Coordinator
 from tenure.engine import NativeEngine, State
 from tenure.engine._network.ports import free_ports
@@ -167,7 +167,7 @@ def group(kind) -> Iterator[Measure]:
 
 def compare(first: Measure, second: Measure, callers: int, rounds: int, seconds: float) -> tuple[float, float, float]:
     """Return both rates of the round with the median ratio, and that ratio of the first to the second."""
-    one, other = median_round((first(callers, seconds), second(callers, seconds)) for _ in range(rounds))
+    one, other = timing.median_round((first(callers, seconds), second(callers, seconds)) for _ in range(rounds))
     return one, other, one / other
 
 
