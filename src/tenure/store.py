@@ -6,7 +6,7 @@ This module loads no compiled code, because `tenure.connect` returns a `Store` t
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Any, ClassVar, Self
+from typing import TYPE_CHECKING, Any, ClassVar, Self, cast
 
 from tenure._api.commands import key_bytes
 from tenure._api.keyvalue import KeyValue
@@ -19,9 +19,18 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.commands import Key
     from tenure._core.read_source import ReadHandle
+    from tenure._store.machine import KeyValueMachine
     from tenure.config import Duration
     from tenure.coordinator.coordinator import Coordinator
     from tenure.engine.native import NativeEngine
+
+    class _StoreEngine(NativeEngine):
+        """Tells type checkers which state machine the `NativeEngine` of a store has."""
+
+        @property
+        def state_machine(self) -> KeyValueMachine:
+            """The keys and values of this member. Read from them after a fence."""
+
 
 __all__ = ["Store", "WithoutMember"]
 
@@ -32,14 +41,14 @@ class Store(KeyValue):
     Every call of `KeyValue` is here, and `aio` has the same calls to be awaited.
 
     Attributes:
-        engine: the member: its status, its group, leadership. A connection has none.
+        engine: the member, a `NativeEngine`: its status, its group, leadership. A connection has none.
         coordinator: commands and fences, for code that reads the state machine directly. Only a store whose member is
             not shared has one.
 
     When `tenure.open` opens a failed member again, both attributes are replaced.
     """
 
-    engine: NativeEngine
+    engine: _StoreEngine
     coordinator: Coordinator
     # `tenure.open` sets these two.
     _before_close: Callable[[], None] | None = None  # ends what uses the member; it may be called repeatedly
@@ -53,7 +62,7 @@ class Store(KeyValue):
         machine = engine.state_machine
         if not isinstance(machine, KeyValueMachine):
             raise InvalidArgument("engine: its state machine is not a KeyValueMachine", field="engine")
-        self.engine = engine
+        self.engine = cast("_StoreEngine", engine)
         self.coordinator = Coordinator(engine)
         self._own(self.coordinator._backend_over(machine))
 

@@ -83,10 +83,11 @@ cdef class FencedRead:
         self.fall_back = fall_back
 
     @cython.annotation_typing(False)                      # avoids a run-time check of the result's type
-    def lease_read(self, *, timeout=None) -> int:
+    def lease_read(self, timeout=None) -> int:
         """Prepare a linearizable read of the state machine, and return the applied index.
 
-        Under a lease or a grant no message is sent. Otherwise the call asks a quorum.
+        Under a lease or a grant no message is sent. Otherwise the call asks a quorum. Afterwards the member's state machine
+        is recent enough for one read; a read that begins later must call this again.
 
         Args:
             timeout: seconds to wait for the quorum; None: the engine's default.

@@ -24,7 +24,6 @@ from tenure.errors import TenureError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tenure._store.machine import KeyValueMachine
     from tenure.coordinator._backend import MemberBackend
     from tenure.engine.native import NativeEngine
     from tenure.store import Store
@@ -72,7 +71,7 @@ class Reopener:
             self._close_endpoint()
         store.engine._close_for_successor()
         opened = self._open_next()
-        machine = cast("KeyValueMachine", opened.engine.state_machine)
+        machine = opened.engine.state_machine
         store.engine, store.coordinator, self._close_endpoint = opened.engine, opened.coordinator, opened._before_close
         backend = cast("MemberBackend", store._backend)
         backend.move_to(opened.coordinator, machine)

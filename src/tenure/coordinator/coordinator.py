@@ -13,13 +13,14 @@ them.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import inspect
 from datetime import timedelta
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 
 from tenure._core.applied_index import AppliedIndex
-from tenure._core.fence import ClosableFence, Fence
+from tenure._core.fence import ClosableFence, Fence, FencedRead
 from tenure._core.lease import Lease
 from tenure._core.read_source import ReadHandle, ReadSource
 from tenure._core.state_lock import LeasedRead
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from tenure._api.keyvalue import KeyValue
     from tenure._api.transactions import Transaction
     from tenure.config import Duration
+    from tenure.engine.group import LeaseRead, TryRead
     from tenure.engine.protocol import Engine, ProposalResult
 
 __all__ = ["Coordinator"]
@@ -58,18 +60,23 @@ class Coordinator:
 
     Attributes:
         engine: the engine below.
-        lease_read: `lease_read(timeout=None)`: fences a read by the lease or a grant, else by a quorum; returns the
-            applied index. The member's state machine is then recent enough for a linearizable read. Commands are still
-            applied meanwhile, so a caller may see half of one, even of one that fails. `read` excludes that.
-        try_lease_read: the applied index if a lease covers this instant, else None. Never blocks. The result does not
-            cover requests that begin after the call.
-        try_local_read: the same, but a follower's grant will do, too. So it does not show that this member leads.
-        fence: the compiled fence behind these two, for reads that are compiled too; None over other engines.
+        fence: the compiled check behind `lease_read`, for reads that are compiled too; None over other engines.
     """
 
-    lease_read: Callable[..., int]
-    try_lease_read: Callable[[], int | None]
-    try_local_read: Callable[[], int | None]
+    lease_read: LeaseRead
+    """`lease_read(timeout=None)` prepares a linearizable read of the state machine, and returns the applied index.
+
+    Under a lease or a grant it sends no message. Otherwise it asks a quorum, and raises `Timeout` if none confirms
+    within `timeout` seconds. Commands are still applied while the caller reads, so the caller may see half of one,
+    even of one that fails. `read` excludes that.
+    """
+    try_lease_read: TryRead
+    """`try_lease_read()` returns the applied index if the lease is valid now, else None. It never blocks or raises.
+
+    The result holds for one read; a read that begins later must check again.
+    """
+    try_local_read: TryRead
+    """Like `try_lease_read`, but a follower's grant will do, too. So it does not show that this member leads."""
 
     def __init__(
         self, engine: Engine, *, machine: object = None, close_engine: bool = True, forward: bool = True
@@ -102,7 +109,7 @@ class Coordinator:
         compiled = getattr(engine.try_lease_read, "__self__", None) if isinstance(engine, LeaseReader) else None
         self._handle = read_handle_of(engine, compiled)
         if duration_ns > 0 and isinstance(engine, LeaseReader):
-            self.lease_read = engine.lease_read
+            self.lease_read = lease_read_of(engine)
             self.try_lease_read = engine.try_lease_read
             if isinstance(compiled, Fence):  # an engine that wraps another must see each read
                 self.fence = ClosableFence(compiled, self._handle)
@@ -272,10 +279,12 @@ class Coordinator:
         return self._handle
 
     def _read_by_own_lease(self, timeout: Duration | None = None) -> int:
+        """Prepare a linearizable read by the lease, or else by a quorum. Returns the applied index."""
         index = self.try_lease_read()
         return self.linearizable_read(timeout) if index is None else index
 
     def _read_by_quorum(self, timeout: Duration | None = None) -> int:
+        """Prepare a linearizable read by a quorum, since there is no lease. Returns the applied index."""
         return self.linearizable_read(timeout)
 
     @property
@@ -442,6 +451,23 @@ def lease_duration_ns_of(engine: Engine) -> int:
     return 0
 
 
+def lease_read_of(engine: LeaseReader) -> LeaseRead:
+    """Return the engine's own `lease_read`, or a wrapper if it takes its timeout only by name, as it may."""
+    own: Any = engine.lease_read
+    with contextlib.suppress(TypeError, ValueError):  # a compiled function need not have a signature
+        if (
+            isinstance(getattr(own, "__self__", None), FencedRead)
+            or "timeout" in inspect.signature(own).bind(1).arguments
+        ):
+            return cast("LeaseRead", own)
+
+    def lease_read(timeout: Duration | None = None) -> int:
+        """Prepare a linearizable read by the engine's lease, or else by a quorum. Returns the applied index."""
+        return engine.lease_read(timeout=None if timeout is None else timeout_seconds(timeout))
+
+    return lease_read
+
+
 def takes_deduplicated(engine: Engine) -> bool:
     """Whether the engine can resend a request with deduplication. tenure's own can, and wrappers may."""
     try:
@@ -458,5 +484,5 @@ def read_handle_of(engine: Engine, fence: object) -> ReadHandle:
 
 
 def no_lease() -> None:
-    """The `try_lease_read` of an engine without leases."""
+    """Return None: this is the `try_lease_read` of an engine without leases."""
     return

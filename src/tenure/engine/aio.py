@@ -279,7 +279,7 @@ class AsyncEngine:
                 raise error
             await asyncio.sleep(min(calls.retry_s, max(0.0, deadline - time.monotonic())))
 
-    async def lease_read(self, *, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
+    async def lease_read(self, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
         """Prepare a linearizable read of the state machine, and return the applied index.
 
         Under a lease or a grant the call does not suspend. Otherwise it asks a quorum.

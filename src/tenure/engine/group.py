@@ -63,25 +63,49 @@ NAMED_GAUGES = frozenset(
 
 
 class LeaseRead(Protocol):
-    """The type of `NativeEngine.lease_read`."""
+    """The type of `lease_read`. It is an attribute, not a method, so that a call goes straight to compiled code."""
 
-    def __call__(self, *, timeout: Duration | None = None) -> int: ...
+    def __call__(self, timeout: Duration | None = None) -> int:
+        """Prepare a linearizable read of the state machine, and return the applied index.
+
+        Under a lease or a grant no message is sent. Otherwise the call asks a quorum. Afterwards the member's state
+        machine is recent enough for one read; a read that begins later must call this again.
+
+        Args:
+            timeout: seconds to wait for the quorum; None: the engine's default.
+
+        Raises:
+            Timeout: no quorum confirmed in time.
+        """
+        ...
+
+
+class TryRead(Protocol):
+    """The type of `try_lease_read` and `try_local_read`."""
+
+    def __call__(self) -> int | None:
+        """Return the applied index if this member may answer a read from its memory now, else None.
+
+        It never blocks or raises. The result holds for one read; a read that begins later must call this again.
+        """
+        ...
 
 
 class GroupEngine:
-    """One member of one group: an `Engine`, a `LeaseProvider` and a `LeaseReader`. Made by a `NativeEngine`.
-
-    Attributes:
-        lease_read: `lease_read(*, timeout=None)` fences a read and returns the applied index. It uses the lease or a
-            grant if it can. Otherwise it calls `linearizable_read` and raises the same errors.
-        try_lease_read: returns the applied index if the lease is valid now, else None. It never blocks or raises. The
-            result does not cover requests that begin after the call.
-        try_local_read: the same, but a follower's grant will do, too. So it does not show that this member leads.
-    """
+    """One member of one group: an `Engine`, a `LeaseProvider` and a `LeaseReader`. Made by a `NativeEngine`."""
 
     lease_read: LeaseRead
-    try_lease_read: Callable[[], int | None]
-    try_local_read: Callable[[], int | None]
+    """`lease_read(timeout=None)` prepares a linearizable read of the state machine, and returns the applied index.
+
+    It uses the lease or a grant if it can. Otherwise it calls `linearizable_read`, and raises the same errors.
+    """
+    try_lease_read: TryRead
+    """`try_lease_read()` returns the applied index if the lease is valid now, else None. It never blocks or raises.
+
+    The result holds for one read; a read that begins later must check again.
+    """
+    try_local_read: TryRead
+    """Like `try_lease_read`, but a follower's grant will do, too. So it does not show that this member leads."""
 
     def __init__(
         self,

@@ -10,12 +10,14 @@ from statistics import median
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.ports import free_addresses
 from tests.harness.speed import fast_enough
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
+import tenure
 from tenure.coordinator import Coordinator, KeyValue
-from tenure.errors import Closed, InvalidArgument, TooLarge
+from tenure.errors import Closed, InvalidArgument, Timeout, TooLarge
 
 
 @pytest.fixture(scope="module")
@@ -40,6 +42,23 @@ def test_lease_reads_are_the_engines_compiled_methods(cluster):
         assert not hasattr(method, "__code__")  # no Python frame
         assert not hasattr(method, "__func__")
     assert wait_until(coordinator.try_lease_read) <= coordinator.lease_read()
+
+
+@pytest.mark.parametrize("reads", ["lease", "everywhere", "read_index"])
+def test_lease_read_takes_a_timeout_by_position_and_has_a_docstring(tmp_path, reads):
+    with tenure.open(tmp_path, config=tenure.Config(reads=reads)) as store:
+        store.set("k", b"v", timeout=HANG_S)
+        for source in (store.coordinator, store.engine):
+            assert source.lease_read(HANG_S) == source.lease_read(timeout=HANG_S) > 0
+            assert asyncio.run(source.aio.lease_read(HANG_S)) > 0
+            assert "applied index" in source.lease_read.__doc__
+            assert source.try_lease_read.__doc__
+
+
+def test_a_timeout_by_position_bounds_the_wait_for_a_quorum(tmp_path):
+    members, config = free_addresses([1, 2]), tenure.Config(call_timeout_s=3600)
+    with tenure.open(tmp_path, cluster="shop", members=members, config=config) as store, pytest.raises(Timeout):
+        store.coordinator.lease_read(0.05)
 
 
 def loop_ns(call, count: int) -> float:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 import types
+from datetime import timedelta
 
 import pytest
 from tests.harness.waiting import HANG_S, wait_until
@@ -43,8 +44,21 @@ def test_the_engines_of_these_tests_are_what_they_claim():
 # ---------------------------------------------------------------------------------------------- where reads come from
 
 
+def test_an_engine_that_takes_its_timeout_by_name_gets_it_in_seconds():
+    class Noting(LeaseKeepingEngine):
+        def lease_read(self, *, timeout=None):
+            return timeout
+
+    read = Coordinator(Noting()).lease_read
+    assert [read(), read(2.0), read(timeout=3.0), read(timedelta(seconds=4))] == [None, 2.0, 3.0, 4.0]
+
+
 def test_lease_reads_are_the_engines_own_methods_where_it_keeps_the_lease():
-    engine = LeaseKeepingEngine()
+    class Positional(LeaseKeepingEngine):
+        def lease_read(self, timeout=None):
+            return super().lease_read(timeout=timeout)
+
+    engine = Positional()
     coordinator = Coordinator(engine)
     assert coordinator.lease_read == engine.lease_read
     assert coordinator.try_lease_read == engine.try_lease_read

@@ -1,0 +1,54 @@
+"""What mypy and pyright make of the lease reads, and of the manual's fenced read."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+
+import pytest
+from tests.harness.tree import ROOT
+from tests.integration.docs.documents import parsed
+
+PROGRAM = """
+from datetime import timedelta
+from typing import assert_type
+
+import tenure
+from tenure.engine import NativeEngine
+
+store = tenure.open("data")
+engine: NativeEngine = store.engine
+{manual}
+assert_type(store.engine.state_machine.get(b"greeting"), bytes | None)
+assert_type(store.coordinator.lease_read(2.0), int)
+assert_type(store.coordinator.lease_read(timeout=timedelta(seconds=2)), int)
+assert_type(engine.lease_read(2.0), int)
+assert_type(store.coordinator.try_lease_read(), int | None)
+assert_type(tenure.get_include(), str)
+store.coordinator.lease_read(timout=1)  # wrong
+store.coordinator.lease_read("2")  # wrong
+engine.lease_read(timout=1)  # wrong
+store.coordinator.try_lease_read(1)  # wrong
+store.coordinator.try_local_read(timeout=1)  # wrong
+"""
+# mypy needs many seconds for the whole package.
+MODULES = ["__init__.py", "_installation.py", "_open/__init__.py", "store.py", "config.py", "_store/machine.pyi"]
+MODULES += ["coordinator/coordinator.py", "engine/__init__.py", "engine/group.py", "engine/native.py"]
+OPTIONS = {
+    "mypy": ["--follow-imports=skip", *(ROOT / "src/tenure" / name for name in MODULES)],
+    "pyright": ["--pythonpath", sys.executable],
+}
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.parametrize("checker", OPTIONS)
+def test_a_type_checker_accepts_the_right_reads_and_no_others(tmp_path, monkeypatch, checker):
+    pytest.importorskip(checker)
+    monkeypatch.setenv("PYRIGHT_PYTHON_IGNORE_WARNINGS", "1")  # or it would ask PyPI for a newer version
+    [fenced_read] = parsed("docs/python-api.md", "Reads and their cost")
+    (tmp_path / "typed.py").write_text(program := PROGRAM.format(manual=fenced_read.text))
+    command = [sys.executable, "-m", checker, *OPTIONS[checker], "typed.py"]
+    printed = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
+    found = {int(number) for number in re.findall(r"typed\.py:(\d+):(?:\d+ -)? error", printed)}
+    assert found == {number for number, line in enumerate(program.split("\n"), 1) if "# wrong" in line}, printed
