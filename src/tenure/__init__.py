@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from tenure._api.snapshots import Snapshot
     from tenure._api.transactions import Transaction
     from tenure._api.watching import AsyncWatch, Watch
+    from tenure._installation import get_include
     from tenure._open import open  # noqa: A004 - as in shelve, dbm and gzip
     from tenure._remote.store import connect
     from tenure.config import Config
@@ -63,6 +64,7 @@ __all__ = [
     "connect",
     "errors",
     "feed_of",
+    "get_include",
     "open",
 ]
 
@@ -92,6 +94,7 @@ _MODULE_OF = {
     "Watch": "tenure._api.watching",
     "connect": "tenure._remote.store",
     "feed_of": "tenure._api.settings.feed",
+    "get_include": "tenure._installation",
     "open": "tenure._open",
 }
 

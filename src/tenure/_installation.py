@@ -1,10 +1,14 @@
-"""Whether this installation can run a member. The wheel for systems other than Linux has only the client."""
+"""What this installation has: the compiled core, and the headers of the C interface.
+
+The wheel for systems other than Linux has only the client.
+"""
 
 from __future__ import annotations
 
 from importlib.util import find_spec
+from pathlib import Path
 
-__all__ = ["NO_CORE", "has_compiled_core", "require_compiled_core"]
+__all__ = ["NO_CORE", "get_include", "has_compiled_core", "require_compiled_core"]
 
 NO_CORE = (
     "this installation of tenure has no compiled core, so it cannot run a member. Members run on Linux, also in a "
@@ -26,3 +30,16 @@ def require_compiled_core() -> None:
     """Raise an `ImportError` that says how to get a member, if this installation cannot run one."""
     if not has_compiled_core():
         raise ImportError(NO_CORE, name="tenure._core")
+
+
+def get_include() -> str:
+    """Return the folder in which `tenure/capi.hpp` and `tenure/capi.pxd` resolve, for a compiler's `-I`.
+
+    Raises:
+        FileNotFoundError: this installation has no C interface, like the wheel for systems other than Linux.
+    """
+    package = Path(__file__).resolve().parent
+    for folder in (package.parent, package.parent.parent / "cython"):  # the second is for an editable installation
+        if (folder / "tenure" / "capi.hpp").is_file():
+            return str(folder)
+    raise FileNotFoundError(f"the tenure in {package} has no capi.hpp: install it with its compiled core, on Linux")

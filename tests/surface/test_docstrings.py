@@ -20,7 +20,7 @@ from tenure._docstrings import REFERENCE
 
 # The modules of the reference, and the private classes whose objects public calls return.
 PAGES = "".join(page.read_text() for page in sorted(ROOT.glob("docs/reference/*.md")))
-MODULES = ["tenure", *re.findall(r"^::: (tenure\.(?!open|connect|feed_of)[a-z_.]*)$", PAGES, re.MULTILINE)]
+MODULES = ["tenure", *re.findall(r"^::: (tenure\.(?!open|connect|feed_of|get_include)[a-z_.]*)$", PAGES, re.MULTILINE)]
 RETURNED = [
     "tenure._api.transactions:RoutedTransaction",
     "tenure._memory.store:MemoryStore",

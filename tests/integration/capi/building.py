@@ -9,20 +9,7 @@ import sysconfig
 import textwrap
 from pathlib import Path
 
-import pytest
-
-import tenure
-
 HERE = Path(__file__).parent
-PACKAGE = Path(tenure.__file__).parent
-
-
-def interface_folder() -> Path:
-    """The folder that holds `tenure/capi.pxd`: beside an installed package, or the sources of one built in place."""
-    for folder in (PACKAGE.parent, HERE.parents[2] / "cython"):
-        if (folder / "tenure" / "capi.pxd").exists() and (folder / "tenure" / "capi.hpp").exists():
-            return folder
-    pytest.fail("this tenure ships no C interface: capi.pxd and capi.hpp are missing from the package")
 
 
 def build_guest(folder: Path, include: Path) -> Path:

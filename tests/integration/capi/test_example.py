@@ -11,8 +11,6 @@ from pathlib import Path
 import pytest
 from tests.integration.docs.documents import ROOT, blocks, commands
 
-from .building import PACKAGE, interface_folder
-
 pytestmark = pytest.mark.uninstrumented
 
 CLIENT = """
@@ -65,8 +63,7 @@ ANSWERS = [
 ]
 
 
-def follow_the_manual(python: Path, folder: Path, headers: Path | None = None) -> None:
-    """`headers`: where they are if the package has none, as the manual says of an editable installation."""
+def follow_the_manual(python: Path, folder: Path) -> None:
     page = blocks("docs/c-interface.md")
     *finding, compiling = commands(page)
     (program,) = [block.text for block in page if block.language == "python"]
@@ -80,15 +77,13 @@ def follow_the_manual(python: Path, folder: Path, headers: Path | None = None) -
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
-    elsewhere = [f"tenure_headers='{headers}'"] if headers else []
-    run("bash", "-ec", "\n".join([*finding, *elsewhere, f"{compiling} -Wall -Werror"]))
+    run("bash", "-ec", "\n".join([*finding, f"{compiling} -Wall -Werror"]))
     assert run(python, "-W", "error", "-c", program) == "b'hello' memory\n"
     assert run(python, "-W", "error", "-c", SERVER).splitlines() == ANSWERS
 
 
 def test_the_example_answers_while_python_holds_the_gil(tmp_path):
-    is_installed = interface_folder() == PACKAGE.parent
-    follow_the_manual(Path(sys.executable), tmp_path, None if is_installed else interface_folder())
+    follow_the_manual(Path(sys.executable), tmp_path)
 
 
 @pytest.mark.timeout(1800)  # it may wait until the wheel is built
