@@ -43,6 +43,7 @@ class MemberControl:
         admins: Mapping[int, str] | None = None,
         places: Mapping[str, str] | None = None,
         cluster: Callable[[], Mapping[str, Any]] = dict,
+        peers: Mapping[int, str] | None = None,
     ) -> None:
         """Control `engine`.
 
@@ -52,6 +53,7 @@ class MemberControl:
             places: admin addresses by peer address, since a member that lost its disk returns at the same address under
                 a new id.
             cluster: returns the invitation for a joining host: see `tenure.cli.join`.
+            peers: peer addresses by id, as the settings list them. They show which member has replaced which.
         """
         self._engine = engine
         self._host = cast("NativeEngine", engine) if len(getattr(engine, "groups", ())) > 1 else None
@@ -61,6 +63,7 @@ class MemberControl:
         self._admins = dict(admins or {})
         self._places = dict(places or {})
         self._cluster = cluster
+        self._settings_ids = {address: id for id, address in (peers or {}).items()}
         self._lock = threading.Lock()
         self._slots = threading.BoundedSemaphore(AT_A_TIME)
 
@@ -163,12 +166,18 @@ class MemberControl:
         return known
 
     def addresses(self) -> dict[str, dict[str, Any]]:
-        """Return the `members` field of a report: by id, each member's addresses and whether it votes."""
-        admins = self.admins
-        return {
-            str(one.id): {"peer": one.address, "redis": None, "admin": admins.get(one.id), "voter": one.voter}
-            for one in self._engine.configuration().members
-        }
+        """Return the `members` field of a report: by id, each member's addresses and whether it votes.
+
+        A member that has replaced another also has `settings_id`, the id that the settings list at its address.
+        """
+        admins, membership = self.admins, self._engine.configuration()
+        found: dict[str, dict[str, Any]] = {}
+        for one in membership.members:
+            found[str(one.id)] = {"peer": one.address, "redis": None, "admin": admins.get(one.id), "voter": one.voter}
+            listed = self._settings_ids.get(one.address or "")
+            if listed is not None and listed < one.id and membership.member(listed) is None:
+                found[str(one.id)]["settings_id"] = listed
+        return found
 
     def leader_hint(self, error: NotLeader) -> tuple[int | None, str | None]:
         """Return the id and the admin address of the leader that `error` or the engine names; None where unknown."""

@@ -87,16 +87,17 @@ def start_endpoint(
     certificate: ServerCertificate | None,
     insecure: bool,
     admins: Mapping[int, str],
-    places: Mapping[str, str] | None = None,
+    peers: Mapping[int, str] | None = None,
 ) -> AdminServer:
-    """Start a member's admin endpoint. See `serve` for the arguments, and `MemberControl` for `places`."""
+    """Start a member's admin endpoint. See `serve` for the arguments, and `MemberControl` for `peers`."""
     coordinator.check()
     engine = coordinator.engine
     host, port = resolve_listen_address("admin", address)
     control = MemberControl(
         engine,
         admins={id: format_address(*parse_dial_address("admin", one)) for id, one in admins.items()},
-        places=places,
+        places={peer: admins[id] for id, peer in (peers or {}).items() if id in admins},
+        peers=peers,
         cluster=lambda: invitation_from(engine),
     )
     report = report_of(coordinator, control)
@@ -119,5 +120,5 @@ def start_admin(engine: NativeEngine, coordinator: Coordinator, given: MemberArg
         certificate=certificate_of(engine.config),
         insecure=engine.config.insecure,
         admins=admins,
-        places={peer: admins[id] for id, peer in (given.members or {}).items() if id in admins},
+        peers=given.members,
     )

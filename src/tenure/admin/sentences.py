@@ -4,20 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from tenure.engine._network.peer_errors import PEER_ERRORS
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
 __all__: list[str] = []
 
-PEER_ERRORS = {
-    "name_unknown": "the host name is unknown",
-    "name_servers_silent": "the name servers do not answer",
-    "refused": "nothing listens there",
-    "timed_out": "nothing answers there",
-    "unreachable": "there is no route to it",
-    "turned_away": "the handshake was refused",
-    "broken": "the connection broke",
-}
 REMEDIES = {
     "name_unknown": "check the name in the settings",
     "name_servers_silent": "check this machine's DNS",
@@ -130,6 +123,21 @@ def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
         for report in reports
         for peer in report.get("peers", ())
         if peer["trouble"]
+    ]
+
+
+def settings_ids(reports: Iterable[dict[str, Any]]) -> dict[int, int]:
+    """Map the id of each member that has replaced another to the id that it still has in the settings."""
+    members = (item for report in reports for item in report.get("members", {}).items())
+    return dict(sorted((int(id), one["settings_id"]) for id, one in members if "settings_id" in one))
+
+
+def replacement_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
+    """A line for each member of one cluster whose id is not the one in the settings."""
+    return [
+        f"member {id} is {former} in the settings: it has replaced member {former}. Start it as {former}, and call it "
+        f"{id} in other commands"
+        for id, former in settings_ids(reports).items()
     ]
 
 

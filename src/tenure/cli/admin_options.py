@@ -19,14 +19,22 @@ if TYPE_CHECKING:
 
     from rich.console import Console
 
-    from tenure.admin import AdminClient
-
-__all__ = ["admin_options", "ask", "ca_option", "client_of", "console_for_tables", "echo_json", "read_token", "trust"]
+__all__ = [
+    "admin_option",
+    "admin_options",
+    "ask",
+    "ca_option",
+    "console_for_tables",
+    "echo_json",
+    "read_token",
+    "trust",
+]
 
 UNFOLDED = 10_000  # columns
 EXIT_REFUSED = 1
 EXIT_UNKNOWN = 3
 TOKEN_VARIABLE = "TENURE_ADMIN_TOKEN"
+ANY_MEMBER = "Admin address of a member; of several, the first that answers is used."
 
 T = TypeVar("T")
 Decorated = TypeVar("Decorated", bound="Callable[..., Any]")
@@ -46,6 +54,19 @@ token_option = click.option(
 )
 
 
+def admin_option(*, required: bool = False, meaning: str = ANY_MEMBER) -> Callable[[Decorated], Decorated]:
+    """The option `--admin`."""
+    return click.option(
+        "--admin",
+        "addresses",
+        multiple=True,
+        required=required,
+        envvar="TENURE_ADMIN",
+        metavar="HOST:PORT",
+        help=f"{meaning} [default: $TENURE_ADMIN]",
+    )
+
+
 def admin_options(command: Decorated, *, needs_address: bool = True) -> Decorated:
     """The options by which a command finds a member."""
     for option in (
@@ -55,19 +76,11 @@ def admin_options(command: Decorated, *, needs_address: bool = True) -> Decorate
             type=click.FloatRange(0.05, 60),
             default=10.0,
             show_default=True,
-            help="With --admin: retry a temporarily refused call for this many seconds.",
+            help="Retry a call that a member has temporarily refused for this many seconds.",
         ),
         token_option,
         ca_option,
-        click.option(
-            "--admin",
-            "addresses",
-            multiple=True,
-            required=needs_address,
-            envvar="TENURE_ADMIN",
-            metavar="HOST:PORT",
-            help="Admin address of a member; of several, the first that answers is used. [default: $TENURE_ADMIN]",
-        ),
+        admin_option(required=needs_address),
     ):
         command = option(command)
     return command
@@ -104,16 +117,6 @@ def trust(ca: Path | None) -> ssl.SSLContext | None:
         return None if ca is None else client_tls(ca)
     except CredentialsError as error:
         raise click.BadParameter(str(error), param_hint="--ca") from None
-
-
-def client_of(addresses: tuple[str, ...], token_file: Path | None, ca: Path | None) -> AdminClient:
-    """A client for the members at these addresses."""
-    from tenure.admin import AdminClient
-
-    try:
-        return AdminClient(addresses, token=read_token(token_file), tls=trust(ca))
-    except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--admin") from None
 
 
 def ask(question: Callable[[], T], *, as_json: bool) -> T:

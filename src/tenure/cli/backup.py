@@ -13,11 +13,13 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure.cli.admin_options import admin_options, ask, client_of, echo_json, read_token, trust
+from tenure._configuration import values
+from tenure.cli.admin_options import admin_options, ask, echo_json
+from tenure.cli.cluster_options import endpoints_of
 from tenure.cli.directory_type import Directory
 from tenure.cli.store_options import directory_of, located
 from tenure.engine._directory.share import store_name
-from tenure.engine._network.urls import PostgresqlUrl, names_postgresql
+from tenure.engine._network.urls import MembersUrl, PostgresqlUrl, names_postgresql
 from tenure.errors import TenureError
 from tenure.migration.report import MigrationError
 
@@ -39,7 +41,7 @@ VERSION = click.IntRange(0, 2**62)
 @click.option(
     "--url",
     metavar="URL",
-    help="In place of --admin: a store in PostgreSQL, or a directory on this machine. [default: $TENURE_URL]",
+    help="In place of --admin: a settings file, a store in PostgreSQL, or a local directory. [default: $TENURE_URL]",
 )
 @partial(admin_options, needs_address=False)
 def backup(
@@ -56,14 +58,17 @@ def backup(
     """Save all data of a store to FILE. It contains every write that was acknowledged before the command."""
     from tenure.admin.backup import save_backup
 
-    if url is None and addresses:
-        token, tls = read_token(token_file), trust(ca)
-        valid = client_of(addresses, None, None).addresses
-        work = partial(save_backup, valid, file, replace=replace, timeout_s=timeout, token=token, tls=tls)
-    elif url is None and "TENURE_URL" not in os.environ:
+    if url is None and not addresses and "TENURE_URL" not in os.environ:
         raise click.UsageError("Give either --admin or --url, or set TENURE_URL.")
+    location = None if url is None and addresses else located(url)
+    if isinstance(location, values.Directory | PostgresqlUrl):
+        work = partial(save_from_here, location, file, replace=replace, timeout_s=timeout)
+    elif isinstance(location, MembersUrl):
+        why = "members send backups from their admin address: use --admin, or give their settings file"
+        raise click.BadParameter(why, param_hint="--url")
     else:
-        work = partial(save_from_here, url, file, replace=replace, timeout_s=timeout)
+        at = endpoints_of(addresses, url, token_file, ca)
+        work = partial(save_backup, at.addresses, file, replace=replace, timeout_s=timeout, token=at.token, tls=at.tls)
     facts = facts_of(work, as_json)
     facts |= {"file": str(file), "bytes": file.stat().st_size}
     if as_json:
@@ -77,16 +82,14 @@ def backup(
             click.echo("This is only group {} of {}: each group needs a backup of its own.".format(*facts["share"]))
 
 
-def save_from_here(url: str | None, path: Path, *, replace: bool, timeout_s: float) -> Manifest:
+def save_from_here(
+    location: values.Directory | PostgresqlUrl, path: Path, *, replace: bool, timeout_s: float
+) -> Manifest:
     """Save a verified backup of a store that this process opens."""
-    from tenure._configuration import values
     from tenure.cli import data_directory
     from tenure.migration.backup import verify
     from tenure.migration.files import new_file
 
-    location = located(url)
-    if not isinstance(location, values.Directory | PostgresqlUrl):
-        raise click.BadParameter("members send backups from their admin address: use --admin", param_hint="--url")
     with new_file(path, replace=replace) as file:
         if isinstance(location, PostgresqlUrl):
             from tenure._postgresql.store import terms_of

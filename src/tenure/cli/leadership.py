@@ -2,26 +2,33 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure.cli.admin_options import admin_options, ask, client_of, echo_json
+from tenure.cli.admin_options import admin_options, ask, echo_json
+from tenure.cli.cluster_options import cluster_options, endpoints_at, endpoints_of
+from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from tenure.cli.cluster_options import Endpoints
+
 __all__ = ["snapshot", "transfer_leader"]
+
+STATUS_TIMEOUT_S = 2.0
 
 
 @click.command("transfer-leader")
 @click.argument("target", required=False, type=click.IntRange(1), metavar="[TARGET]")
 @click.option("--spread", is_flag=True, help="Spread the leaders of several groups evenly over the voters.")
-@admin_options
+@cluster_options
 def transfer_leader(
     target: int | None,
     spread: bool,
     addresses: tuple[str, ...],
+    url: str | None,
     token_file: Path | None,
     ca: Path | None,
     timeout: float,
@@ -33,9 +40,11 @@ def transfer_leader(
     """
     if spread and target is not None:
         raise click.UsageError("Give either TARGET or --spread.")
-    client = client_of(addresses, token_file, ca)
+    if target is None and not spread and (url is not None or not addresses):
+        raise click.UsageError("Without TARGET, give the admin address of the member that should hand over: --admin.")
+    endpoints = endpoints_of(addresses, url, token_file, ca)
     request = {"spread": True} if spread else {} if target is None else {"target": target}
-    answer = ask(lambda: client.post("/v1/transfer-leader", request, timeout=timeout), as_json=as_json)
+    answer = ask(lambda: transfer(endpoints, request, timeout), as_json=as_json)
     if as_json:
         echo_json(answer)
     elif led := answer.get("groups_led"):
@@ -45,13 +54,32 @@ def transfer_leader(
         click.echo(f"member {answer['leader']} leads")
 
 
+def transfer(endpoints: Endpoints, request: dict[str, Any], timeout_s: float) -> dict[str, Any]:
+    """Request a transfer. If the target was replaced, the refusal names its successor."""
+    try:
+        return endpoints.client().post("/v1/transfer-leader", request, timeout=timeout_s)
+    except InvalidArgument as error:
+        from tenure.admin.sentences import settings_ids
+        from tenure.cli.status import ask_all
+        from tenure.cli.status_of_groups import by_cluster, group_of
+
+        reports = ask_all(endpoints.addresses, max(STATUS_TIMEOUT_S, timeout_s / 5), endpoints.tls, endpoints.token)
+        answers = [reports[address] for address in endpoints.addresses if "error" not in reports[address]]
+        cluster = by_cluster(reports)[group_of(answers[0])] if answers else {}  # ids mean nothing in another group
+        for id, former in settings_ids(cluster.values()).items():
+            if former == request.get("target"):
+                hint = f"member {id} is {former} in the settings, so use `tenure transfer-leader {id}`"
+                raise InvalidArgument(f"{error}: {hint}", **error.details) from None
+        raise
+
+
 @click.command("snapshot")
 @admin_options
 def snapshot(
     addresses: tuple[str, ...], token_file: Path | None, ca: Path | None, timeout: float, as_json: bool
 ) -> None:
     """Tell one member to take a snapshot now, so that it can remove the old part of its log."""
-    client = client_of(addresses, token_file, ca)
+    client = endpoints_at(addresses, token_file, ca).client()
     answer = ask(lambda: client.post("/v1/snapshot", timeout=timeout), as_json=as_json)
     if as_json:
         echo_json(answer)

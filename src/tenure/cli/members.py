@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure.cli.admin_options import admin_options, ask, client_of, console_for_tables, echo_json
+from tenure.cli.admin_options import ask, console_for_tables, echo_json
+from tenure.cli.cluster_options import cluster_options, endpoints_of
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -29,19 +30,19 @@ def members() -> None:
 
 
 @members.command("list")
-@admin_options
+@cluster_options
 def list_members(
-    addresses: tuple[str, ...], token_file: Path | None, ca: Path | None, timeout: float, as_json: bool
+    addresses: tuple[str, ...], url: str | None, token_file: Path | None, ca: Path | None, timeout: float, as_json: bool
 ) -> None:
     """List the members, as the member that is asked knows them."""
-    client = client_of(addresses, token_file, ca)
+    client = endpoints_of(addresses, url, token_file, ca).client()
     show(ask(lambda: client.get(PATH, timeout=timeout), as_json=as_json), as_json=as_json)
 
 
 @members.command("add-learner")
 @click.argument("member_id", type=MEMBER_ID, metavar="ID")
 @click.argument("address", metavar="HOST:PORT")
-@admin_options
+@cluster_options
 def add_learner(member_id: int, address: str, **how: Any) -> None:
     """Add member ID at HOST:PORT as a learner, which follows without a vote."""
     change({"change": "add-learner", "id": member_id, "address": address}, **how)
@@ -49,7 +50,7 @@ def add_learner(member_id: int, address: str, **how: Any) -> None:
 
 @members.command("promote")
 @click.argument("member_id", type=MEMBER_ID, metavar="ID")
-@admin_options
+@cluster_options
 def promote(member_id: int, **how: Any) -> None:
     """Wait until learner ID has caught up, then give it a vote."""
     change({"change": "promote", "id": member_id}, **how)
@@ -57,7 +58,7 @@ def promote(member_id: int, **how: Any) -> None:
 
 @members.command("demote")
 @click.argument("member_id", type=MEMBER_ID, metavar="ID")
-@admin_options
+@cluster_options
 def demote(member_id: int, **how: Any) -> None:
     """Make voter ID a learner, which follows without a vote."""
     change({"change": "demote", "id": member_id}, **how)
@@ -66,7 +67,7 @@ def demote(member_id: int, **how: Any) -> None:
 @members.command("add")
 @click.argument("member_id", type=MEMBER_ID, metavar="ID")
 @click.argument("address", metavar="HOST:PORT")
-@admin_options
+@cluster_options
 def add(member_id: int, address: str, **how: Any) -> None:
     """Add member ID at HOST:PORT: as a learner first, and as a voter once it has caught up.
 
@@ -77,7 +78,7 @@ def add(member_id: int, address: str, **how: Any) -> None:
 
 @members.command("replace")
 @click.argument("member_id", type=MEMBER_ID, metavar="ID")
-@admin_options
+@cluster_options
 def replace(member_id: int, **how: Any) -> None:
     """Replace member ID, which lost its data and runs again, by a new member in the same process.
 
@@ -88,7 +89,7 @@ def replace(member_id: int, **how: Any) -> None:
 
 @members.command("remove")
 @click.argument("member_id", type=MEMBER_ID, metavar="ID")
-@admin_options
+@cluster_options
 def remove(member_id: int, **how: Any) -> None:
     """Remove member ID for good, then stop its process. Its id is never used again."""
     change({"change": "remove", "id": member_id}, **how)
@@ -98,13 +99,14 @@ def change(
     request: dict[str, Any],
     *,
     addresses: tuple[str, ...],
+    url: str | None,
     token_file: Path | None,
     ca: Path | None,
     timeout: float,
     as_json: bool,
 ) -> None:
     """Request one change and print the resulting membership."""
-    client = client_of(addresses, token_file, ca)
+    client = endpoints_of(addresses, url, token_file, ca).client()
     show(ask(lambda: client.post(PATH, request, timeout=timeout), as_json=as_json), as_json=as_json)
 
 

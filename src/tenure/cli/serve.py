@@ -369,6 +369,7 @@ class ServedMember:
                 admins={id: one.admin for id, one in settings.members.items() if one.admin is not None},
                 places={one.peer: one.admin for one in settings.members.values() if one.admin is not None},
                 cluster=lambda: invitation_json(settings),
+                peers={id: one.peer for id, one in settings.members.items()},
             )
             if settings.own.admin is not None:  # opened last, so that its reports include the other endpoints
                 address = settings.own.admin_listen or settings.own.admin

@@ -25,7 +25,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure.cli.admin_options import ca_option, console_for_tables, read_token, token_option, trust
+from tenure.cli.admin_options import admin_option, ca_option, console_for_tables, token_option
+from tenure.cli.cluster_options import endpoints_at, endpoints_of, is_admin_typed
 from tenure.cli.status_of_groups import (
     by_cluster,
     conflict_lines,
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
 
     from rich.table import Table
 
+    from tenure.cli.cluster_options import Endpoints
     from tenure.cli.status_of_groups import Group
 
 __all__ = ["ask_all", "milliseconds", "short_duration", "status", "status_table"]
@@ -57,7 +59,13 @@ OF_GROUPS = " Over several groups, a row has the sums of the indexes, the highes
 
 
 @click.command("status")
-@click.argument("addresses", nargs=-1, metavar="ADDRESS...")
+@click.argument("arguments", nargs=-1, metavar="[ADDRESS]...")
+@admin_option(meaning="The same as ADDRESS.")
+@click.option(
+    "--url",
+    metavar="URL",
+    help="In place of ADDRESS: the cluster's settings file, or a store in PostgreSQL. [default: $TENURE_URL]",
+)
 @click.option("--json", "as_json", is_flag=True, help="Print the members' reports, one JSON object per line.")
 @click.option(
     "--timeout",
@@ -74,7 +82,9 @@ OF_GROUPS = " Over several groups, a row has the sums of the indexes, the highes
     help="Wait up to this many seconds until every member answers, one leads and all are up to date.",
 )
 def status(
+    arguments: tuple[str, ...],
     addresses: tuple[str, ...],
+    url: str | None,
     as_json: bool,
     timeout: float,
     ca: Path | None,
@@ -83,27 +93,37 @@ def status(
 ) -> None:
     """Show the members at these admin addresses (HOST:PORT), and the members that they know.
 
-    In place of addresses it takes the URL of a store in PostgreSQL, by default that of $TENURE_URL.
+    In place of addresses it takes a settings file, or the URL of a store in PostgreSQL. If the command line names
+    nothing, a $TENURE_URL of PostgreSQL counts first, then $TENURE_ADMIN, then a settings file in $TENURE_URL.
     """
-    if len(addresses) <= 1 and names_postgresql(url := "".join(addresses) or os.environ.get("TENURE_URL", "")):
+    if arguments == ("",):  # from a script that passes a variable which is not set
+        arguments = ()
+    if url is None and len(arguments) == 1 and (names_postgresql(arguments[0]) or arguments[0].endswith(".toml")):
+        url, arguments = arguments[0], ()
+    typed = (*arguments, *(addresses if is_admin_typed() else ()))
+    if typed and url is not None:
+        raise click.UsageError("Give either admin addresses, or a settings file or URL.")
+    if not typed and names_postgresql(store := os.environ.get("TENURE_URL", "") if url is None else url):
         from tenure.cli.postgresql import database_url, show_status
 
-        show_status(database_url(url), wait or timeout, as_json=as_json)
-    if not addresses:
-        raise click.UsageError("Give the admin address of a member, or the URL of a store in PostgreSQL.")
-    from tenure.admin.client import split_address
-    from tenure.admin.sentences import job_lines, notice_lines, problem_lines, unreachable_lines, version_lines
+        show_status(database_url(store), wait or timeout, as_json=as_json)
+    from tenure.admin.sentences import (
+        job_lines,
+        notice_lines,
+        problem_lines,
+        replacement_lines,
+        unreachable_lines,
+        version_lines,
+    )
 
-    for address in addresses:
-        try:
-            split_address(address)
-        except ValueError as error:
-            raise click.BadParameter(str(error), param_hint="ADDRESS") from None
-    tls, token = trust(ca), read_token(token_file)
-    reports = ask_all(addresses, timeout, tls, token)
+    if arguments:
+        endpoints = endpoints_at(typed, token_file, ca, option="ADDRESS")
+    else:
+        endpoints = endpoints_of(addresses, url, token_file, ca, only_status=True)
+    reports = reports_of(endpoints, timeout)
     done = is_led(reports)
     if wait is not None:
-        reports, done = wait_until_whole(addresses, timeout, time.monotonic() + wait, tls, token)
+        reports, done = wait_until_whole(endpoints, timeout, time.monotonic() + wait)
     if as_json:
         for address, report in reports.items():
             click.echo(json.dumps({"address": address, **report}))
@@ -125,6 +145,9 @@ def status(
         hints = (UNASKED.format_map(one) for one in unasked)
         sentences = [lines(found) for lines in (notice_lines, unreachable_lines, version_lines)]
         sentences += [lines(cluster.values()) for cluster in clusters for lines in (job_lines, problem_lines)]
+        for group, cluster in by_cluster(reports).items():
+            prefix = "" if group is None else f"group {group[1]}: "
+            sentences.append([prefix + line for line in replacement_lines(cluster.values())])
         for line in chain(errors, hints, conflict_lines(reports), *sentences):
             console.print(line, markup=False, emoji=False, soft_wrap=True)
     sys.exit(0 if done else 1)
@@ -185,17 +208,11 @@ def unasked_members(reports: dict[str, dict[str, Any]]) -> list[dict[str, Any]]:
     ]
 
 
-def wait_until_whole(
-    addresses: Sequence[str],
-    timeout: float,
-    deadline: float,
-    tls: ssl.SSLContext | None = None,
-    token: str | None = None,
-) -> tuple[dict[str, dict[str, Any]], bool]:
+def wait_until_whole(endpoints: Endpoints, timeout: float, deadline: float) -> tuple[dict[str, dict[str, Any]], bool]:
     """Poll until the cluster is ready or the deadline passes. Returns the last reports and whether it is ready."""
     wanted: dict[Group, list[int]] = {}
     while True:
-        reports = ask_all(addresses, timeout, tls, token)
+        reports = reports_of(endpoints, timeout)
         if is_led(reports):
             behind = False
             for group, cluster in by_cluster(reports).items():
@@ -207,6 +224,14 @@ def wait_until_whole(
         if time.monotonic() > deadline:
             return reports, False
         time.sleep(PAUSE_S)
+
+
+def reports_of(endpoints: Endpoints, timeout: float) -> dict[str, dict[str, Any]]:
+    """Ask the members. A silent address of a settings file counts only while the cluster has a member there."""
+    reports = ask_all(endpoints.addresses, timeout, endpoints.tls, endpoints.token)
+    if endpoints.are_from_settings and any("members" in report for report in reports.values()):
+        return {address: report for address, report in reports.items() if "member_id" in report}
+    return reports
 
 
 def ask_all(

@@ -23,6 +23,7 @@ from tenure.engine._directory.conversion import convert_former
 from tenure.engine._directory.machine_file import note_machine
 from tenure.engine._directory.members_file import make_parents
 from tenure.engine._directory.names import directory_named
+from tenure.engine._directory.ownership import explain_foreign, warn_if_alone
 from tenure.engine._directory.version_file import note_build
 from tenure.engine._membership.changes import ASK_NS, GroupMembership, open_roster
 from tenure.engine._membership.placement import checked_placement
@@ -54,7 +55,7 @@ from tenure.engine._runtime.submissions import Submissions, check_member_id
 from tenure.engine._runtime.wall_clock import clock_notices
 from tenure.engine.group import GroupEngine, without_owning
 from tenure.engine.protocol import Change, MemberChange, Members, Membership, Notice, PeerInfo, State
-from tenure.errors import DirectoryLocked, InvalidArgument, Timeout
+from tenure.errors import DirectoryLocked, ForeignCluster, InvalidArgument, Timeout
 
 if TYPE_CHECKING:
     import uuid
@@ -156,7 +157,11 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         identity = cluster_uuid(cluster_id)
         self._cluster = cluster_id if isinstance(cluster_id, str) else str(identity)
 
-        core, roster = self._open(identity, placement, machines, config, fronts)
+        try:
+            core, roster = self._open(identity, placement, machines, config, fronts)
+        except ForeignCluster as error:
+            raise explain_foreign(error, self._directory, identity, member_id) from None
+        warn_if_alone(roster, member_id, placement.bootstrap)
         warn_about_groups(groups, member_id, config, serves_redis=self._redis.front is not None)
         events = self._assemble(gevent_aware(core), roster, machines, config)
         self._start(core, events, machines.in_python)

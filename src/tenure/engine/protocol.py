@@ -378,7 +378,8 @@ class Members(Protocol):
 
         Raises:
             AlreadyMember: the id belongs to the group, or once did.
-            LearnerBehind: it is a learner, but has not caught up in time; a retry continues from there.
+            LearnerBehind: it is a learner, but has not caught up in time; a retry continues from there. If it
+                cannot be reached, the message names its address and the reason.
             NotLeader: this member does not lead.
             TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
                 `OutcomeUnknown`; see `tenure.engine.Members`.

@@ -192,6 +192,25 @@ def test_a_host_that_lost_its_directory_comes_back_by_the_same_command(hosts):
     hosts.whole()
 
 
+def test_the_settings_file_names_a_cluster_whose_members_have_changed(hosts):
+    by_file = ("--url", str(hosts.file), "--timeout", "60")
+    hosts.kill(2)
+    shutil.rmtree(hosts.folder / "2")
+    hosts.start(2)
+    wait_until(lambda: hosts.command("members", "list")["voters"] == [1, 3, 4], "a new member in its place")
+    assert tenure("members", "remove", "3", *by_file).returncode == 0
+    hosts.kill(3)
+    shown = tenure("status", "--wait", "60", *by_file)
+    assert shown.returncode == 0, shown.stdout
+    assert shown.stdout.count("member 4 is 2 in the settings") == 1
+    refused = tenure("transfer-leader", "2", *by_file)
+    assert refused.returncode == 1
+    assert "member 4 is 2 in the settings, so use `tenure transfer-leader 4`" in refused.stderr
+    assert "in the settings" not in tenure("transfer-leader", "3", *by_file).stderr
+    assert tenure("transfer-leader", "4", *by_file).stdout == "member 4 leads\n"
+    assert "saved cluster test" in tenure("backup", str(hosts.folder / "saved"), *by_file).stdout
+
+
 def test_an_empty_directory_is_not_let_in_under_an_id_that_was_removed(hosts):
     hosts.join(4)
     hosts.kill(4)

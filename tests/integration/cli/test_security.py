@@ -86,6 +86,9 @@ def test_a_cluster_for_other_machines(serve, tmp_path):
     told = tenure("members", "list", "--json", "--admin", admins[0], "--ca", authority.certificate,
                   "--token-file", str(tmp_path / "token"))  # fmt: skip
     assert len(json.loads(told.stdout)["members"]) == 3, told.stderr
+    (dialled := tmp_path / "dialled.toml").write_text(local(file.read_text()))
+    told = tenure("members", "list", "--json", "--timeout", "60", "--url", str(dialled))  # it names both files
+    assert len(json.loads(told.stdout)["members"]) == 3, told.stderr
     refused = tenure("members", "list", "--admin", admins[0], "--ca", authority.certificate)
     assert "token" in refused.stderr
     plain = tenure("members", "list", "--admin", admins[0])

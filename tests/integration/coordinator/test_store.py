@@ -245,8 +245,37 @@ def test_a_call_that_finds_no_leader_names_the_missing_member(tmp_path, caplog):
 def test_a_member_with_another_name_is_told_the_names(tmp_path):
     with tenure.open(tmp_path / "data"):
         pass
-    with pytest.raises(ForeignCluster, match='belongs to cluster "tenure", not to "shop"'):
+    with pytest.raises(ForeignCluster, match='member 1 of cluster "tenure", not to member 1 of cluster "shop"'):
         tenure.open(tmp_path / "data", cluster="shop", members=free_addresses([1]))
+
+
+@pytest.mark.parametrize(("owner", "name"), [(1, "shop"), (3, "shop"), (1, "bank")])
+def test_the_refusal_of_another_members_directory_names_both(tmp_path, owner, name):
+    members = free_addresses([1, 2, 3])
+    tenure.open(tmp_path, cluster=name, member_id=owner, members=members).close()
+    with pytest.raises(ForeignCluster) as caught:
+        tenure.open(tmp_path, cluster="shop", member_id=2, members=members)
+    assert f'belongs to member {owner} of cluster "{name}", not to member 2 of cluster "shop"' in str(caught.value)
+    assert ("tenure restore --id ID --members" in str(caught.value)) == (owner == 1)
+    if name == "shop":
+        assert (caught.value.found, caught.value.expected) == (str(owner), "2")
+
+
+def test_a_lone_member_under_a_list_of_three_warns_and_serves(tmp_path, caplog):
+    members = free_addresses([1, 2, 3])
+
+    def warns(directory, listed):
+        caplog.clear()
+        tenure.open(tmp_path / directory, cluster="shop", members=listed).close()
+        return "member 1 is the only voter of its cluster, although its settings list 3" in caplog.text
+
+    assert not warns("of three", members)
+    assert not warns("alone", {1: members[1]})
+    assert warns("alone", members)
+    with tenure.open(tmp_path / "alone", cluster="shop", members=members) as store:
+        assert store.increment("n", timeout=HANG_S) == 1
+        store.engine.add_learner(2, members[2], timeout=HANG_S)
+    assert not warns("alone", members)
 
 
 def test_an_embedded_member_has_an_admin_endpoint(tmp_path):
@@ -266,7 +295,7 @@ def test_a_cluster_whose_name_is_unknown_is_opened_by_the_uuid_in_the_message(tm
     identity = uuid.uuid4()
     with tenure.open(tmp_path / "data", cluster=identity) as store:
         store["k"] = b"v"
-    with pytest.raises(ForeignCluster, match=f"belongs to cluster {identity}.*its name or by this UUID"):
+    with pytest.raises(ForeignCluster, match=f"belongs to member 1 of cluster {identity}.*its name or by this UUID"):
         tenure.open(tmp_path / "data")
     with tenure.open(tmp_path / "data", cluster=str(identity)) as store:
         assert store["k"] == b"v"

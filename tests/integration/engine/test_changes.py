@@ -81,9 +81,18 @@ def test_a_promotion_waits_for_the_learners_first_acknowledgement(clusters):
 
 def test_a_learner_that_does_not_run_is_not_promoted(clusters):
     first = clusters(1, config=FAILOVER).engines[1]
-    first.add_learner(2, free_addresses([2])[2])
-    with pytest.raises(errors.LearnerBehind, match="member 2 has not acknowledged any entry of this leader: check"):
+    first.add_learner(2, address := free_addresses([2])[2])
+    wait_until(lambda: first.peers()[0].trouble)
+    named = f"member 2 is a learner, but cannot be reached at {address}: nothing listens there"
+    with pytest.raises(errors.LearnerBehind, match=named):
         first.promote(2)
+
+    def add_for_a_moment():
+        with pytest.raises(errors.LearnerBehind) as caught:
+            first.add_voter(2, address, timeout=0.3)
+        return named in str(caught.value)
+
+    wait_until(add_for_a_moment, "the address in the error", ignoring=(errors.Timeout,))
     assert first.configuration().learners == (2,)
 
 

@@ -90,11 +90,8 @@ def open_roster(
         )
     check_share(directory, found.share, share)
     if found.cluster_id != cluster_id:
-        # A directory has only the UUID that is derived from the name.
-        how = " by its name or by this UUID" if called(found.cluster_id) == str(found.cluster_id) else ""
-        raise ForeignCluster(
-            f"{directory} belongs to cluster {called(found.cluster_id)}, not to {called(cluster_id)}: to keep using "
-            f"its data, name that cluster in the settings{how}; to start a new cluster, use another directory",
+        raise ForeignCluster(  # the engine adds the members' ids and the remedy
+            f"{directory} belongs to cluster {called(found.cluster_id)}, not to {called(cluster_id)}",
             path=str(directory),
             found=str(found.cluster_id),
             expected=str(cluster_id),

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import time
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from tenure.engine._membership.identity_check import meet
 from tenure.engine._network.addresses import format_address, parse_dial_address
+from tenure.engine._network.peer_errors import PEER_ERRORS
 from tenure.engine._runtime.outcome import Call
 from tenure.engine._runtime.submissions import check_member_id
 from tenure.engine.protocol import Change, MemberChange
 from tenure.errors import LearnerBehind, Timeout
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
     from tenure._host.python.host_core import HostCore
     from tenure.config import Config, Duration
@@ -61,17 +62,33 @@ def carry_out(
     # A plain promotion waits too, but only until the leader must have heard from every learner that runs.
     give_up_ns = time.monotonic_ns() + round(config.election_timeout_s * 1e9)
     behind: LearnerBehind | None = None
+    unreachable = ""
     while behind is None or not 0 <= deadline_ns <= time.monotonic_ns():
         try:
             return group.change(checked, *how)
         except LearnerBehind as error:
-            if not adds_voter and time.monotonic_ns() > give_up_ns:
-                raise
             behind = error
+            if (peers := core.peers(deadline_ns)) is not None:  # asked now, since no time is left at the end
+                unreachable = why_unreachable(error.id, peers)
+            if not adds_voter and time.monotonic_ns() > give_up_ns:
+                if not unreachable:
+                    raise
+                break
             calls.pause(deadline_ns)
         except Timeout:  # from the membership query before the change
             if behind is None:
                 raise
-    raise LearnerBehind(
-        f"member {behind.id} is a learner, but has not caught up in time: repeat the call to continue", id=behind.id
-    ) from behind
+    why = unreachable or "has not caught up in time: repeat the call to continue"
+    raise LearnerBehind(f"member {behind.id} is a learner, but {why}", id=behind.id) from behind
+
+
+def why_unreachable(learner: int, peers: Iterable[tuple[Any, ...]]) -> str:
+    """Describe why a learner cannot be reached, with the remedy. Returns nothing if it can."""
+    for id, host, port, connected, _, error, _ in peers:
+        if id == learner and error and not connected:
+            return (
+                f"cannot be reached at {format_address(host, port)}: {PEER_ERRORS.get(error, error)}. If that address "
+                f"is right, start the member and repeat the call. If it is wrong, remove member {id}, and add the "
+                "member under a new id"
+            )
+    return ""

@@ -1,0 +1,128 @@
+"""How a command finds the admin endpoints of a cluster. The first of these that is given counts:
+
+1. `--url`, with a settings file;
+2. `--admin`, and then `$TENURE_ADMIN`;
+3. `$TENURE_URL`, with a settings file.
+
+`status` and `backup` also take stores without members, and say where those come in this order.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+from click.core import ParameterSource
+
+from tenure.cli.admin_options import admin_options, read_token, trust
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    import ssl
+
+    from tenure._configuration.values import SettingsFile
+    from tenure.admin import AdminClient
+    from tenure.cli.admin_options import Decorated
+
+__all__ = ["Endpoints", "cluster_options", "endpoints_at", "endpoints_of", "is_admin_typed"]
+
+NO_CLUSTER = "Give a member's admin address with --admin, or the settings file with --url or TENURE_URL."
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Endpoints:
+    """Admin addresses, with what a client needs to use them.
+
+    Attributes:
+        are_from_settings: whether a settings file lists them. Its members may have been removed since.
+    """
+
+    addresses: tuple[str, ...]
+    token: str | None = dataclasses.field(repr=False)
+    tls: ssl.SSLContext | None
+    are_from_settings: bool = False
+
+    def client(self) -> AdminClient:
+        """Return a client that asks the first member that answers."""
+        from tenure.admin import AdminClient
+
+        return AdminClient(self.addresses, token=self.token, tls=self.tls)
+
+
+def cluster_options(command: Decorated) -> Decorated:
+    """The options of a command that any member of the cluster may be asked for."""
+    meaning = "In place of --admin: the cluster's settings file. [default: $TENURE_URL]"
+    return click.option("--url", metavar="FILE", help=meaning)(admin_options(command, needs_address=False))
+
+
+def is_admin_typed() -> bool:
+    """Whether `--admin` is on the command line, and does not come from its variable."""
+    return click.get_current_context().get_parameter_source("addresses") is ParameterSource.COMMANDLINE
+
+
+def endpoints_at(
+    addresses: tuple[str, ...], token_file: Path | None, ca: Path | None, *, option: str = "--admin"
+) -> Endpoints:
+    """Check addresses that `option` has given."""
+    from tenure.admin.address import split_address
+
+    try:
+        for address in addresses:
+            split_address(address)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint=option) from None
+    return Endpoints(addresses, read_token(token_file), trust(ca))
+
+
+def endpoints_of(
+    addresses: tuple[str, ...], url: str | None, token_file: Path | None, ca: Path | None, *, only_status: bool = False
+) -> Endpoints:
+    """Return the endpoints that the options and variables name.
+
+    `only_status`: the command only asks for the members' status. That needs no token, and may span several groups.
+    """
+    if url is None and addresses:
+        return endpoints_at(addresses, token_file, ca)
+    from tenure._configuration.values import SettingsFile
+    from tenure._configuration.variables import variable
+    from tenure.cli.store_options import located
+
+    if url is None and variable("url") is None:
+        raise click.UsageError(NO_CLUSTER)
+    if url is not None and is_admin_typed():
+        raise click.UsageError("Give either --admin or --url.")
+    source = "TENURE_URL" if url is None else "--url"
+    if not isinstance(location := located(url), SettingsFile):
+        raise click.UsageError(f"{source} names no settings file. {NO_CLUSTER}")
+    try:
+        return listed_in(location, read_token(token_file), trust(ca), only_status=only_status)
+    except TenureError as error:
+        raise click.BadParameter(str(error), param_hint=source) from None
+
+
+def listed_in(file: SettingsFile, token: str | None, tls: ssl.SSLContext | None, *, only_status: bool) -> Endpoints:
+    """Return the endpoints of a settings file. Its token and its authority count unless the options have given one."""
+    import ssl
+
+    from tenure._configuration.members import settings_table
+    from tenure._configuration.settings_file import addresses, admin_token, config_table, member_tables
+    from tenure.admin import client_tls
+
+    table = settings_table(file)
+    members = [addresses(id, one) for id, one in sorted(member_tables(table.get("members", {})).items())]
+    if not (listed := tuple(dict.fromkeys(one.admin for one in members if one.admin is not None))):
+        raise TenureError(f"no member in {file.path} has an `admin` address: add one, or use --admin")
+    if not only_status and any(one.group is not None for one in members):
+        raise TenureError(f"{file.path} lists several groups, and this command is for one: use --admin with its member")
+    try:
+        token = token or admin_token(table)
+    except TenureError:
+        if not only_status:  # a user who may not read the token may still see the status
+            raise
+    config = config_table(table, None)
+    if tls is None and isinstance(config, dict) and "certificate_file" in config:
+        authority = config.get("authority_file")
+        tls = ssl.create_default_context() if authority is None else client_tls(Path(str(authority)))
+    return Endpoints(listed, token, tls, are_from_settings=True)

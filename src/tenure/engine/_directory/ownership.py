@@ -1,0 +1,75 @@
+"""What a member says about a directory that does not suit its settings."""
+
+from __future__ import annotations
+
+import uuid
+from typing import TYPE_CHECKING
+
+from tenure._process.fork_gate import get_logger
+from tenure._storage.directory import identity_of
+from tenure.engine._directory.cluster_name import called
+from tenure.errors import ForeignCluster, StorageError
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tenure.engine._directory.members_file import Roster
+
+__all__ = ["explain_foreign", "warn_if_alone"]
+
+logger = get_logger("tenure.engine")
+
+RESTORE = "`tenure restore --id ID --members ID,ID,...`"
+
+
+def explain_foreign(error: ForeignCluster, directory: str, cluster: uuid.UUID, member_id: int) -> ForeignCluster:
+    """Return a refusal that names the directory's owner, and the member that wanted to open it.
+
+    `error` is returned if the directory is this member's. Then a single file in it is another's, and `error` names it.
+    """
+    try:
+        identity = identity_of(directory)
+    except StorageError:
+        return error
+    if identity is None:
+        return error
+    owner_cluster, (_, owner, _, successor) = uuid.UUID(bytes=identity[0]), identity
+    is_other_member = member_id not in (owner, successor)
+    if owner_cluster != cluster:
+        how = " by its name or by this UUID" if called(owner_cluster) == str(owner_cluster) else ""
+        ids = f", and start it as member {owner}" if is_other_member else ""
+        remedy = f"to keep using its data, name that cluster in the settings{how}{ids}"
+        remedy += "; to start a new cluster, use another directory"
+        path, found, expected = directory, str(owner_cluster), str(cluster)
+    elif is_other_member:
+        remedy = f"start it as member {owner}, or give member {member_id} a directory of its own"
+        path, found, expected = error.path or directory, str(owner), str(member_id)
+    else:
+        return error
+    if is_other_member and owner == 1:
+        remedy += f". If it comes from a backup, restore that again with {RESTORE}: without them, it makes member 1"
+    return ForeignCluster(
+        f"{directory} belongs to member {owner} of cluster {called(owner_cluster)}, not to member {member_id} of "
+        f"cluster {called(cluster)}: {remedy}",
+        path=path,
+        found=found,
+        expected=expected,
+    )
+
+
+def warn_if_alone(roster: Roster, member_id: int, listed_voters: Sequence[int]) -> None:
+    """Warn if the settings list several voters, but the directory's cluster has never had any other member.
+
+    That is no error, since a cluster grows this way. But until then, the list promises copies that do not exist.
+    """
+    has_changed = any(one.index > roster.base_index for one in roster.entries)
+    if len(listed_voters) > 1 and roster.base_voters == (member_id,) and not has_changed:
+        logger.warning(
+            "member %d is the only voter of its cluster, although its settings list %d, so no other member has its "
+            "data. Add the others with `tenure members add` or `add_voter`. If its directory comes from a backup, "
+            "you can instead restore that for every member with %s",
+            member_id,
+            len(listed_voters),
+            RESTORE,
+            extra={"event": "alone", "member": member_id},
+        )

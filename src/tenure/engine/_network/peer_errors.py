@@ -1,0 +1,13 @@
+"""Why a member cannot reach a peer, in words. The keys are the values of `PeerInfo.trouble`."""
+
+__all__ = ["PEER_ERRORS"]
+
+PEER_ERRORS = {
+    "name_unknown": "the host name is unknown",
+    "name_servers_silent": "the name servers do not answer",
+    "refused": "nothing listens there",
+    "timed_out": "nothing answers there",
+    "unreachable": "there is no route to it",
+    "turned_away": "the handshake was refused",
+    "broken": "the connection broke",
+}

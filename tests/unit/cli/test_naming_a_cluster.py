@@ -1,0 +1,132 @@
+"""Which option or variable says where a cluster's admin endpoints are."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import sys
+
+import pytest
+from click.testing import CliRunner
+from tests.harness.ports import free_port
+from tests.unit.admin.fake_members import FakeMembers
+
+from tenure.admin import AdminServer, MemberControl
+from tenure.cli import postgresql
+from tenure.cli.app import app
+
+TOKEN = "correct-horse-battery-staple"
+DATABASE = "postgresql://app@127.0.0.1/shop"
+
+
+class Report:
+    def __init__(self, member_id):
+        self._member_id = member_id
+
+    def status(self):
+        return {"member_id": self._member_id, "state": "leader", "members": {}}
+
+
+def settings(path, *admins, top="", member=""):
+    tables = (
+        f'[members.{id}]\npeer = "127.0.0.1:{id}"\n{member}\n' + (f'admin = "{admin}"\n' if admin else "")
+        for id, admin in enumerate(admins, 1)
+    )
+    path.write_text(f'cluster = "shop"\n{top}\n' + "".join(tables))
+    return str(path)
+
+
+@pytest.fixture
+def endpoint():
+    with contextlib.ExitStack() as stack:
+
+        def start(member_id, **options):
+            control = MemberControl(FakeMembers())
+            server = stack.enter_context(AdminServer(Report(member_id), "127.0.0.1", 0, control=control, **options))
+            return f"127.0.0.1:{server.port}"
+
+        yield start
+
+
+def tenure(*arguments, **variables):
+    unset = dict.fromkeys(("TENURE_ADMIN", "TENURE_ADMIN_TOKEN", "TENURE_URL", "TENURE_CA"))
+    patient = ("--timeout", "60")
+    return CliRunner().invoke(app, [*arguments, *patient], env=unset | variables)
+
+
+def asked_by_status(*arguments, **variables):
+    done = tenure("status", "--json", *arguments, **variables)
+    assert done.exit_code == 0, done.output
+    return [json.loads(line)["member_id"] for line in done.stdout.splitlines()]
+
+
+def test_the_command_line_beats_the_admin_variable_and_that_beats_the_url_variable(endpoint, tmp_path):
+    one, two, file = endpoint(1), endpoint(2), settings(tmp_path / "cluster.toml", endpoint(3))
+    assert asked_by_status(TENURE_URL=file) == [3]
+    assert asked_by_status(TENURE_URL=file, TENURE_ADMIN=two) == [2]
+    assert asked_by_status(TENURE_URL="a directory", TENURE_ADMIN=f"{one} {two}") == [1, 2]
+    assert asked_by_status("--admin", one, TENURE_URL=file, TENURE_ADMIN=two) == [1]
+    assert asked_by_status(one, TENURE_URL="$mistyped", TENURE_ADMIN="mistyped") == [1]
+    assert asked_by_status(one, "--admin", two) == [1, 2]
+    assert asked_by_status("--url", file, TENURE_ADMIN=two) == asked_by_status(file, TENURE_ADMIN=two) == [3]
+
+
+def test_for_status_a_database_in_the_url_variable_beats_only_the_admin_variable(endpoint, monkeypatch):
+    monkeypatch.setattr(postgresql, "show_status", lambda *_, **__: sys.exit(7))
+    one = endpoint(1)
+    assert tenure("status", TENURE_URL=DATABASE, TENURE_ADMIN=one).exit_code == 7
+    assert tenure("status", "--url", DATABASE).exit_code == tenure("status", DATABASE).exit_code == 7
+    assert asked_by_status("--admin", one, TENURE_URL=DATABASE) == [1]
+
+
+def test_a_silent_address_of_the_file_counts_only_if_no_member_knows_better(endpoint, tmp_path):
+    removed = f"127.0.0.1:{free_port()}"
+    assert asked_by_status("--url", settings(tmp_path / "cluster.toml", removed, endpoint(2))) == [2]
+    done = tenure("status", "--url", settings(tmp_path / "cluster.toml", removed))
+    assert done.exit_code == 1
+    assert removed in done.stdout
+
+
+@pytest.mark.parametrize("command", ["members list", "members remove 3", "transfer-leader 2"])
+def test_a_file_gives_addresses_and_the_token(endpoint, tmp_path, command):
+    (tmp_path / "token").write_text(TOKEN)
+    admins = (f"127.0.0.1:{free_port()}", None, endpoint(1, token=TOKEN))
+    file = settings(tmp_path / "cluster.toml", *admins, top='admin_token_file = "token"')
+    refused = tenure(*command.split(), TENURE_URL=file, TENURE_ADMIN_TOKEN=TOKEN.upper())
+    assert refused.exit_code == 1, "the variable's token beats the file's"
+    done = tenure(*command.split(), "--url", file)
+    assert done.exit_code == 0, done.output
+    (tmp_path / "token").unlink()
+    assert "admin_token_file: cannot read" in tenure(*command.split(), "--url", file).stderr
+    assert asked_by_status("--url", file) == [1]
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        ("snapshot", "Missing option '--admin'"),
+        ("transfer-leader", "the member that should hand over: --admin"),
+        ("transfer-leader --url {file}", "the member that should hand over: --admin"),
+        ("members list --url {file} --admin 127.0.0.1:1", "either --admin or --url"),
+        ("status --url {file} 127.0.0.1:1", "either admin addresses, or a settings file"),
+        ("members list --url {folder}", "--url names no settings file"),
+        ("members list --url {folder}/missing.toml", "cannot read"),
+        ("status --url {bare}", "has an `admin` address"),
+        ("backup {folder}/saved --url {groups}", "lists several groups"),
+        ("members remove 2 --url {groups}", "lists several groups"),
+    ],
+)
+def test_what_does_not_name_the_right_members_is_refused(tmp_path, command, message):
+    silent = f"127.0.0.1:{free_port()}"
+    file, bare = settings(tmp_path / "cluster.toml", silent), settings(tmp_path / "bare.toml", None)
+    groups = settings(tmp_path / "groups.toml", silent, member="group = 0")
+    done = tenure(*command.format(file=file, bare=bare, groups=groups, folder=tmp_path).split(), TENURE_URL=file)
+    assert done.exit_code == 2
+    assert message in done.stderr
+
+
+@pytest.mark.parametrize("command", ["status", "members list", "transfer-leader 2"])
+def test_without_any_name_the_ways_are_listed(command):
+    done = tenure(*command.split())
+    assert done.exit_code == 2
+    assert "with --admin, or the settings file with --url or TENURE_URL" in done.stderr
