@@ -28,6 +28,12 @@ def test_the_file_that_sdks_read_serves(tmp_path):
     assert read_access_keys(path) == {"AKIDONE": "a/b%c=d", "AKIDTWO": "e"}
 
 
+@pytest.mark.parametrize("end", ["\r", "\r\n"])
+def test_any_line_ends(tmp_path, end):
+    lines = ["[default]", "aws_access_key_id = A", "aws_secret_access_key = b", ""]
+    assert read_access_keys(written(tmp_path, end.join(lines))) == {"A": "b"}
+
+
 @pytest.mark.parametrize(
     ("text", "message"),
     [

@@ -26,7 +26,9 @@ cdef int64_t first_field_end(const char* base, const Item* ends, Key* field) noe
     cdef Element member
     cdef Walk w
     walk_first(&w, base, ends)
-    walk_element(&w, &member)
+    if not walk_element(&w, &member):      # `ends` is dropped with its last member, but the compiler cannot know that
+        field[0] = Key(NULL, 0)
+        return 0
     field[0] = Key(member.key.bytes + FRONT_BYTES, member.key.size - FRONT_BYTES)
     return end_of_member(&member)
 

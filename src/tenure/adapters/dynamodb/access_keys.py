@@ -33,7 +33,7 @@ def read_access_keys(path: str | os.PathLike[str], field: str = "access_keys") -
     """
     profiles = configparser.ConfigParser(interpolation=None, default_section="")
     try:
-        profiles.read_string(read_private(path, field))
+        profiles.read_string(re.sub(r"\r\n?", "\n", read_private(path, field)))  # as the SDKs end lines
     except configparser.Error as error:
         reason = str(error).splitlines()[0].replace("<string>", str(path))
         raise CredentialsError(f"{field}: {reason}", path=str(path), field=field) from None

@@ -144,7 +144,6 @@ class Demo:
         self._former: list[dict[str, Any]] = []  # last reports of processes that ended on purpose
         self._latencies: dict[str, dict[str, int]] = {}
         self._measured_in = 0
-        self._hashes: dict[int, set[int]] = {}
         self._began = time.monotonic()
         self._told = 0
         self._clients: RedisClients | None = None
