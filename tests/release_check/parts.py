@@ -34,7 +34,6 @@ def long() -> list[Step]:
     """What CI runs with fixed seeds and few rounds, or not at all. A step's log shows its seed in the command."""
     seed = random.randrange(10**9)
     at_length = ("env", f"TENURE_FAULTS_SEED={seed}", f"TENURE_SIZES_SEED={seed}", "TENURE_FAULTS_LONG=1", *PYTEST)
-    at_length += ("-o", "faulthandler_timeout=1830")  # long tests may take 1800 s, and the usual value ends them early
     elsewhere = ("--ignore-glob", "tests/faults/test_mixed_*", "--ignore", "tests/faults/test_first_version.py")
     campaign = (sys.executable, "-m", "tests.soak.queues", "--seed", str(seed))  # it installs the libraries
     queues = f"{shlex.join(campaign)} && {shlex.join(PYTEST)} tests/faults/test_campaign.py -k queue"

@@ -1,4 +1,7 @@
-"""The keeper behaves as a worker that holds the member would, and its failures show in the workers' log."""
+"""The keeper behaves as a worker that holds the member would, and its failures show in the workers' log.
+
+Without `SERVER`, a worker's server is pytest, and the keeper waits its 30 s for another worker after the test.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ def fail_the_member(one, directory):
 
 
 def test_a_reload_opens_a_failed_member_again_while_another_process_stays(worker, directory):
-    old, staying = worker(SERVER), worker()
+    old, staying = worker(SERVER), worker(SERVER)
     keeper = old.do(OPEN)
     assert staying.do(f"{OPEN}; store.increment('n')") == 1
     fail_the_member(old, directory).rename(directory)
@@ -77,7 +80,7 @@ def test_a_killed_keeper_is_logged_with_the_signal_and_also_without_its_starter(
 
 
 def test_the_signals_that_reopen_a_servers_logs_do_not_end_the_keeper(worker):
-    one = worker()
+    one = worker(SERVER)
     keeper = one.do(OPEN)
     for number in (signal.SIGUSR1, signal.SIGUSR2):
         os.kill(keeper, number)
@@ -89,7 +92,7 @@ def test_the_signals_that_reopen_a_servers_logs_do_not_end_the_keeper(worker):
 )
 def test_records_arrive_although_a_start_up_hook_has_configured_logging(worker, directory, tmp_path, hook):
     (tmp_path / "sitecustomize.py").write_text(f"import logging\n{hook}\n")
-    one = worker()
+    one = worker(SERVER)
     one.do(f"{LOG}\nsys.path.insert(0, {str(tmp_path)!r}); {OPEN}")
     fail_the_member(one, directory)
     wait_until(lambda: "directory_removed" in str(one.do("records")))
@@ -98,5 +101,5 @@ def test_records_arrive_although_a_start_up_hook_has_configured_logging(worker, 
 def test_a_project_may_have_modules_with_the_names_of_standard_ones(worker, directory, tmp_path):
     for name in ("queue", "select"):
         (tmp_path / f"{name}.py").write_text("raise SystemExit('a module of the project')")
-    one = worker()
+    one = worker(SERVER)
     assert [one.do(f"import queue; sys.path.insert(0, {str(tmp_path)!r}); {OPEN}")] == keepers(directory)

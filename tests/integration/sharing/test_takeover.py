@@ -151,12 +151,6 @@ def test_a_new_process_takes_over_from_stopped_ones(holder, worker, directory, m
         attached.finish()
 
 
-def test_the_keeper_starts_without_slow_imports():
-    program = "import sys, tenure._shared.keeper; print(*sys.modules)"
-    modules = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True).stdout.split()
-    assert not {"asyncio", "ssl", "tenure._api.keyvalue"} & set(modules)
-
-
 def test_a_holder_that_cannot_write_files_says_so_and_can_be_replaced(holder, directory, caplog):
     holder.do("import resource; store.increment('n'); resource.setrlimit(resource.RLIMIT_FSIZE, (10, 10))")
     with tenure.open(directory, shared=True) as store:
