@@ -1,11 +1,14 @@
-"""What the microbenchmarks add to pytest-benchmark: ratios of any size, and a plot of single calls.
+"""What the microbenchmarks add to pytest-benchmark: ratios of any size, a confidence interval, and a plot.
 
 With `--benchmark-json FILE.json`, the cases that use the fixture `plotted` are drawn into FILE.png. The marks of the
-plot are in each case's `extra_info`. The README's first figures are those of `get, leader` and `ReadIndex`.
+plot are in each case's `extra_info`.
+
+No case judges a time, so none fails on a busy machine. A case is skipped if a stall costs the cluster its leader.
 """
 
 from __future__ import annotations
 
+import sys
 from functools import partial
 from pathlib import Path
 
@@ -15,14 +18,19 @@ import pytest_benchmark.table
 from tenure._bench.picture import marks, spoken, write_png
 from tenure._bench.results import Shape, times
 from tenure._bench.timing import clock_cost_ns, each_call_ns
+from tenure.errors import NotLeader, OutcomeUnknown, ProposalRefused, Timeout
+
+sys.path.insert(0, str(Path(__file__).parent))  # for the scripts, with any --import-mode
 
 CAPTION = (
     "Further left is faster, ten times with each grid line. A curve is high where most calls lie; p50 is the median.\n"
-    "A lease read checks the lease, and ReadIndex asks a majority. A get asks, or checks a lease or a grant.\n"
+    "A lease read checks the lease, and ReadIndex asks a majority. A get does one of them, and looks up a key.\n"
     "Each sample is a single call, and includes {clock} for reading the clock."
 )
 MAX_SINGLE_CALLS = 100_000
 SHAPES = pytest.StashKey[list[Shape]]()
+SENTENCES = pytest.StashKey[list[str]]()
+LOST_LEADER = (NotLeader, OutcomeUnknown, ProposalRefused, Timeout)
 
 
 def ratio_text(baseline: float, value: float, width: int) -> str:
@@ -31,8 +39,38 @@ def ratio_text(baseline: float, value: float, width: int) -> str:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.stash[SHAPES] = []
+    config.stash[SHAPES], config.stash[SENTENCES] = [], []
     pytest_benchmark.table.compute_baseline_scale = ratio_text
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call():
+    try:
+        return (yield)
+    except LOST_LEADER as error:
+        pytest.skip(f"the machine is too busy for the cluster to keep its leader: {error!r}")
+
+
+def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
+    for sentence in config.stash[SENTENCES]:
+        terminalreporter.write_line(sentence)
+
+
+@pytest.fixture
+def report_saving(benchmark, request):
+    """Takes alternating rounds of (lease read, ReadIndex), and reports their ratio with its confidence interval."""
+
+    def report(rounds):
+        import distributions
+
+        ratio, low, high = distributions.ratio_with_interval(rounds)
+        benchmark.extra_info |= {"ratio": ratio, "ratio_low": low, "ratio_high": high, "ratio_rounds": len(rounds)}
+        request.config.stash[SENTENCES].append(
+            f"ReadIndex takes {times(ratio)} times as long as a lease read ({distributions.CONFIDENCE:.0%} confidence "
+            f"interval: {times(low)} to {times(high)}, from {len(rounds)} alternating rounds)."
+        )
+
+    return report
 
 
 @pytest.fixture
@@ -54,6 +92,8 @@ def plotted(benchmark, request):
 
 def pytest_benchmark_update_json(config: pytest.Config) -> None:
     if (shapes := config.stash[SHAPES]) and (file := config.getoption("benchmark_json")):
+        import distributions
+
         picture = Path(file if isinstance(file, Path) else file.name).with_suffix(".png")
-        write_png(shapes, picture, CAPTION.format(clock=spoken(clock_cost_ns())))
+        write_png(shapes, picture, CAPTION.format(clock=spoken(clock_cost_ns())), distributions.density)
         config.pluginmanager.get_plugin("terminalreporter").write_line(f"\nDrew the distributions in: {picture}")

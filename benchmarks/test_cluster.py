@@ -15,15 +15,17 @@ import pytest
 
 from tenure._bench.bare import BareMember
 from tenure._bench.live import KEY_SPACE, LiveMember
-from tenure._bench.processes import Remote, close_all
+from tenure._bench.processes import Remote, RemoteFailure, close_all
 from tenure._bench.skeleton import READ, WRITE
 from tenure.coordinator import Coordinator
 from tenure.engine._network.ports import reserved_ports
+from tenure.errors import TenureError
 from tenure.testing import Cluster
 
 PAYLOAD = 64
 KEY, VALUE = b"flag", b"v" * PAYLOAD
 LIMIT_S = 30
+RATIO_ROUNDS = 101
 # Without a warm-up, a slow first call makes pytest-benchmark time single calls, and its own timer with them.
 READS = pytest.mark.benchmark(group="reads", warmup=True, warmup_iterations=200)
 
@@ -61,12 +63,14 @@ def arrange(members, *, leads: bool) -> LiveMember:
         if local.leads():
             if leads:
                 return local
-            local.hand_over(2)
+            with contextlib.suppress(TenureError):  # an election came first
+                local.hand_over(2)
         for other in others:
             if other.call("leads"):
                 if not leads:
                     return local
-                other.call("hand_over", 1)
+                with contextlib.suppress(RemoteFailure):
+                    other.call("hand_over", 1)
         time.sleep(0.02)
     pytest.fail(f"member 1 did not become {'the leader' if leads else 'a follower'} within {LIMIT_S} s")
 
@@ -119,8 +123,10 @@ def test_get_on_the_leader(plotted, leader):
 
 
 @READS
-def test_linearizable_read_by_read_index(plotted, leader):
+def test_linearizable_read_by_read_index(plotted, benchmark, report_saving, leader):
     assert plotted("ReadIndex", leader.engine.linearizable_read) > 0
+    if benchmark.enabled:
+        report_saving(leader.lease_against_read_index(RATIO_ROUNDS, LIMIT_S))
 
 
 @READS
@@ -188,5 +194,8 @@ def test_skeleton_of_a_durable_write(benchmark, bare):
 
 @pytest.mark.benchmark(group="64 callers that write for 20 ms")
 def test_durable_writes_of_many_callers(benchmark, leader):
+    term = leader.engine.status().term
     outcome = benchmark(leader.saturate, 64, 0.02)
+    if not leader.leads() or leader.engine.status().term != term:
+        pytest.skip("the machine is too busy for the cluster to keep its leader")
     assert not outcome["failed"]

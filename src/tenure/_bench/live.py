@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from tenure._api import commands
 from tenure._bench import lmdb_comparison, load
 from tenure._bench.processes import Remote, RemoteFailure, close_all
-from tenure._bench.timing import call_ns, each_call_ns
+from tenure._bench.timing import call_ns, each_call_ns, in_turns
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.coordinator import Coordinator
@@ -110,6 +110,12 @@ class LiveMember:
         if self.engine.try_lease_read() is None:
             raise RuntimeError("the lease lapsed while it was measured")
         return list(zip(*found, strict=True))
+
+    def lease_against_read_index(self, rounds: int, limit_s: float) -> list[tuple[float, float]]:
+        """Each round's nanoseconds: the mean of 1,000 lease reads, and the median of 30 quorum rounds."""
+        coordinator = self.coordinator
+        lease = partial(call_ns, coordinator.lease_read, 1_000)
+        return list(in_turns(rounds, limit_s, lease, lambda: median(each_call_ns(coordinator.linearizable_read, 30))))
 
     def follower_gets(self, count: int) -> tuple[array[int], float]:
         """Nanoseconds of each of `count` plain reads, and of a read with `max_age`."""

@@ -1,7 +1,8 @@
 """Pictures of latency distributions, as PNG (by matplotlib) and as one HTML page that needs nothing but itself.
 
 Both show the same: the density of each kind of call over a logarithmic axis of latency with p50, p99 and p99.9 marked,
-and below it the percentiles up to the slowest call. The skeleton, where there is one, is a thin grey line.
+and below it all percentiles. The skeleton, where there is one, is a thin grey line. A percentile beyond the median is
+drawn only if ten calls were slower.
 """
 
 from __future__ import annotations
@@ -13,14 +14,16 @@ import math
 import platform
 from typing import TYPE_CHECKING, Any
 
-from tenure._bench.results import explanations, number
-from tenure._bench.timing import percentile
+from tenure._bench.results import explanations, number, ratio_text
+from tenure._bench.timing import percentile, supports
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
     from pathlib import Path
 
     from tenure._bench.results import Finding, Shape
+
+    Density = Callable[[Sequence[int], int, int], list[tuple[float, float]]]
 
 __all__ = [
     "BARE_COLOUR",
@@ -29,6 +32,8 @@ __all__ = [
     "LEASE",
     "MUTED",
     "READ_INDEX",
+    "SMOOTHING",
+    "STEPS_A_DECADE",
     "WRITE",
     "MissingMatplotlib",
     "label_decades",
@@ -47,6 +52,7 @@ BARE_COLOUR = "#94a3b8"
 INK, MUTED, GRID = "#0f172a", "#64748b", "#e2e8f0"
 MARKS = (("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999))
 STEPS_A_DECADE = 40
+SMOOTHING = [math.exp(-0.5 * (offset / 1.3) ** 2) for offset in range(-4, 5)]  # the weights of neighbouring bins
 DENSITIES = (
     "Further left is faster, ten times with each grid line. A curve is high where most calls lie; p50 is the median.\n"
     "A lease read uses memory alone, ReadIndex asks a majority, and a durable write waits for its disks.\n"
@@ -82,25 +88,30 @@ def density(nanoseconds: Iterable[int], low: int, high: int) -> list[tuple[float
     for value in nanoseconds:
         at = int((math.log10(max(1, value)) - low) * STEPS_A_DECADE)
         counts[min(bins - 1, max(0, at))] += 1
-    kernel = [math.exp(-0.5 * (offset / 1.3) ** 2) for offset in range(-4, 5)]
     smooth = [
-        sum(counts[i + k - 4] * weight for k, weight in enumerate(kernel) if 0 <= i + k - 4 < bins) for i in range(bins)
+        sum(counts[i + k - 4] * weight for k, weight in enumerate(SMOOTHING) if 0 <= i + k - 4 < bins)
+        for i in range(bins)
     ]
     peak = max(smooth) or 1.0
     return [(low + (i + 0.5) / STEPS_A_DECADE, height / peak) for i, height in enumerate(smooth)]
 
 
 def tail(nanoseconds: Iterable[int]) -> list[tuple[float, float]]:
-    """(fraction of calls, latency), closer and closer to all of them, as far as the number of calls goes."""
+    """(fraction of calls, latency), closer and closer to all of them, as far as their number supports."""
     ordered = sorted(nanoseconds)
     fractions = [1 - 10 ** (-step / 20) for step in range(int(20 * math.log10(len(ordered))) + 1)]
-    return [(fraction, percentile(ordered, fraction)) for fraction in fractions]
+    return [(fraction, percentile(ordered, fraction)) for fraction in fractions if is_shown(len(ordered), fraction)]
 
 
 def marks(nanoseconds: Iterable[int]) -> list[tuple[str, float]]:
     """The percentiles that are named in the picture."""
     ordered = sorted(nanoseconds)
-    return [(name, percentile(ordered, fraction)) for name, fraction in MARKS]
+    return [(name, percentile(ordered, fraction)) for name, fraction in MARKS if is_shown(len(ordered), fraction)]
+
+
+def is_shown(count: int, fraction: float) -> bool:
+    """Whether a picture of so many calls shows this percentile."""
+    return fraction <= 0.5 or supports(count, fraction)
 
 
 def coloured(shapes: Sequence[Shape]) -> list[tuple[Shape, str]]:
@@ -133,7 +144,7 @@ def new_figure(height: float) -> Any:
     return figure
 
 
-def write_png(shapes: Sequence[Shape], path: Path, caption: str = DENSITIES) -> None:
+def write_png(shapes: Sequence[Shape], path: Path, caption: str = DENSITIES, density_of: Density = density) -> None:
     """Draw the distributions. Raises as `new_figure` does."""
     low, high = decades(shapes)
     rows = max(3, len(shapes)) / 3  # each needs the same height for its labels
@@ -143,7 +154,7 @@ def write_png(shapes: Sequence[Shape], path: Path, caption: str = DENSITIES) -> 
     figure.subplots_adjust(left=0.135, right=0.965, top=1 - 0.15 / taller, bottom=0.065 / taller)
     figure.text(0.03, 1 - 0.045 / taller, "How long a call takes", fontsize=17, fontweight="bold", color=INK)
     figure.text(0.03, 1 - 0.075 / taller, subtitle(), fontsize=10, color=MUTED)
-    draw_densities(upper, shapes, low, high, caption)
+    draw_densities(upper, shapes, low, high, caption, density_of)
     draw_tails(lower, shapes, low, high)
     figure.savefig(path)
 
@@ -162,16 +173,16 @@ def tidy(axes: Any) -> None:
     axes.set_axisbelow(True)
 
 
-def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, caption: str) -> None:
+def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, caption: str, density_of: Density) -> None:
     axes.set_xscale("log")
     for row, (shape, colour) in enumerate(reversed(coloured(shapes))):
-        points = density(shape.nanoseconds, low, high)
+        points = density_of(shape.nanoseconds, low, high)
         x = [10**at for at, _ in points]
         top = [row + 0.66 * height for _, height in points]
         axes.fill_between(x, row, top, color=colour, alpha=0.22, linewidth=0)
         axes.plot(x, top, color=colour, linewidth=1.6)
         if shape.bare:
-            bare = [row + 0.66 * height for _, height in density(shape.bare, low, high)]
+            bare = [row + 0.66 * height for _, height in density_of(shape.bare, low, high)]
             axes.plot(x, bare, color=BARE_COLOUR, linewidth=1.2, linestyle=(0, (4, 2)))
             rising = next(i for i, height in enumerate(bare) if height - row >= 0.3)
             axes.annotate(
@@ -179,7 +190,7 @@ def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, capt
                 fontsize=8, color=MUTED,
             )  # fmt: skip
         named = marks(shape.nanoseconds)
-        crowded = named[2][1] < named[1][1] * 10 ** ((high - low) * 0.1)
+        crowded = len(named) == len(MARKS) and named[2][1] < named[1][1] * 10 ** ((high - low) * 0.1)
         for name, value in named:
             # below the line; p50 to its left and the tail to its right, where p99 makes room for a p99.9 close by
             side, shift = ("right", -4) if name == "p50" else ("left", 4)
@@ -204,7 +215,7 @@ def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, capt
 
 
 def draw_tails(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> None:
-    most = 0.0
+    most = 0.3  # the median
     labels: list[tuple[float, float]] = []  # where they are, both in powers of ten
     for shape, colour in coloured(shapes):
         for values, style, width, ink, name in (
@@ -287,7 +298,7 @@ def table_row(finding: Finding, goals: bool) -> str:
         number(finding.value),
         html.escape(finding.unit),
         against,
-        "" if finding.ratio is None else f"{finding.ratio:.2f}",
+        ratio_text(finding.ratio),
         *((html.escape(str(finding.goal or "")), goal_text) if goals else ()),
     )
     return "<tr>" + "".join(f"<td>{cell}</td>" for cell in cells) + "</tr>"
@@ -414,7 +425,7 @@ function pointer(svg, cross, area, tell) {
 })();
 (function tail() {
   const svg = document.getElementById("tail"), H = 400, top = 10, bottom = 360, area = W - L - R;
-  const most = Math.max(...D.shapes.map(s => s.tail[s.tail.length - 1][0])) * 1.12;
+  const most = Math.max(0.3, ...D.shapes.map(s => s.tail[s.tail.length - 1][0])) * 1.12;
   const X = x => L + x / most * area, Y = ns => bottom - (Math.log10(ns) - D.low) / (D.high - D.low) * (bottom - top);
   for (let p = D.low; p <= D.high; p++) {
     add(svg, "line", {class: "grid", x1: L, x2: W - R, y1: Y(10 ** p), y2: Y(10 ** p)});

@@ -12,8 +12,20 @@ if TYPE_CHECKING:
 
     from tenure._bench.timing import Summary
 
-__all__ = ["Finding", "Goal", "Shape", "explanations", "found_in_turns", "number", "ratio_at_most", "times"]
+__all__ = [
+    "HEADLINE",
+    "Finding",
+    "Goal",
+    "Shape",
+    "explanations",
+    "found_in_turns",
+    "number",
+    "ratio_at_most",
+    "ratio_text",
+    "times",
+]
 
+HEADLINE = "lease_read() against ReadIndex"  # the name of the first finding
 UNIT_NS = {"ns": 1.0, "us": 1e3, "ms": 1e6}
 TERMS = {
     "fence": "the check of the leader's lease that makes a read from memory safe",
@@ -161,3 +173,10 @@ def number(value: float | None) -> str:
 def times(ratio: float) -> str:
     """A ratio of any size: 1.25, 22.4, 85,000."""
     return f"{ratio:,.0f}" if ratio >= 99.5 else f"{ratio:.3g}"
+
+
+def ratio_text(ratio: float | None) -> str:
+    """A finding's ratio for a table: 1.25, 0.50, or 1/650 where two decimals would say too little."""
+    if ratio is None:
+        return ""
+    return f"1/{times(1 / ratio)}" if 0 < ratio < 0.02 else f"{ratio:.2f}"

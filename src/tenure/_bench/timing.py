@@ -22,9 +22,12 @@ __all__ = [
     "percentile",
     "processor_seconds",
     "summarize",
+    "supports",
 ]
 
 T = TypeVar("T")
+
+MIN_ABOVE = 10  # timings above a percentile
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +61,14 @@ def percentile(ordered: Sequence[float], fraction: float) -> float:
         raise ValueError("no timings")
     rank = -(-len(ordered) * fraction // 1)  # rounded up
     return ordered[min(len(ordered), max(1, int(rank))) - 1]
+
+
+def supports(count: int, fraction: float) -> bool:
+    """Whether so many timings have ten above this percentile.
+
+    The p99 of a hundred timings is nearly their maximum, which says only whether they met a stall.
+    """
+    return round(count * (1 - fraction), 6) >= MIN_ABOVE
 
 
 def summarize(values: Iterable[float]) -> Summary:
@@ -95,11 +106,8 @@ class Rounds:
         return iter(self._rounds)
 
     def percentiles(self, fraction: float) -> list[float]:
-        """The percentile of each round. Empty unless every round has ten timings above it.
-
-        The p99 of a hundred timings is their maximum, which says only whether the round met a stall.
-        """
-        if min(map(len, self._rounds)) * (1 - fraction) < 10:
+        """The percentile of each round. Empty unless every round `supports` it."""
+        if not supports(min(map(len, self._rounds)), fraction):
             return []
         return [percentile(sorted(values), fraction) for values in self._rounds]
 

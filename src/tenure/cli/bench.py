@@ -200,8 +200,16 @@ def measured(console: Console, suite: Callable[[Callable[[str, float], None]], T
 
 def show(console: Console, report: Report, *, goals: bool) -> None:
     """Print the table, and what its terms mean."""
-    from tenure._bench.results import explanations
+    from tenure._bench.picture import spoken
+    from tenure._bench.results import HEADLINE, explanations, times
 
+    for finding in report.findings:
+        if finding.name == HEADLINE and finding.reference:
+            console.print(
+                f"A lease read takes {spoken(finding.value)}, and ReadIndex {spoken(finding.reference)}: "
+                f"[bold]the lease is {times(finding.reference / finding.value)} times faster[/].\n",
+                highlight=False,
+            )
     console.print(table_of(report.findings, goals=goals), "")
     for term, meaning in explanations(report.findings).items():
         console.print(f"[bold]{term}[/]: {meaning}", highlight=False)
@@ -217,7 +225,7 @@ def show_notes(console: Console, skipped: Iterable[str], seconds: float) -> None
 def table_of(findings: Iterable[Finding], *, goals: bool) -> Table:
     from rich.table import Table
 
-    from tenure._bench.results import number
+    from tenure._bench.results import number, ratio_text
 
     table = Table(box=None, header_style="dim", padding=(0, 1), pad_edge=False)
     table.add_column("name", no_wrap=True)
@@ -231,7 +239,7 @@ def table_of(findings: Iterable[Finding], *, goals: bool) -> Table:
             f"[bold]{number(finding.value)}[/]",
             finding.unit,
             "" if finding.reference is None else f"{number(finding.reference)} [dim]{finding.reference_name}[/]",
-            "" if finding.ratio is None else f"{finding.ratio:.2f}",
+            ratio_text(finding.ratio),
             *((str(finding.goal or ""), goal_text(finding)) if goals else ()),
         )
     return table

@@ -119,6 +119,15 @@ def test_what_is_measured(findings):
         assert part in names
 
 
+def test_it_begins_with_a_lease_read_against_read_index(short_run, findings):
+    first = findings[0]
+    assert (first["name"], first["reference_name"]) == ("lease_read() against ReadIndex", "ReadIndex")
+    assert first["turns"]
+    sentence, _, _, row = short_run[1].stdout.strip().splitlines()[:4]
+    assert re.fullmatch(r"A lease read takes .+, and ReadIndex .+: the lease is [\d,.]+ times faster\.", sentence)
+    assert re.match(r"lease_read\(\) against ReadIndex .* ReadIndex +(1/[\d,.]+|0\.\d\d)", row)
+
+
 def test_a_lease_read_is_far_below_a_quorum_round_and_that_is_below_a_durable_write(findings):
     found = {finding["name"]: finding["value"] for finding in findings}
     read_us, write_us = found["ReadIndex p50"], found["durable write p50"]

@@ -229,3 +229,13 @@ def test_commands_are_a_function_of_their_seed():
 def test_more_distinct_keys_than_there_are_is_refused():
     with pytest.raises(ValueError, match="fewer keys"):
         Commands(11, value_bytes=1, key_space=10, distinct=True)
+
+
+@pytest.mark.parametrize(
+    ("count", "named"),
+    [(1, ["p50"]), (999, ["p50"]), (1000, ["p50", "p99"]), (9999, ["p50", "p99"]), (10_000, ["p50", "p99", "p99.9"])],
+)
+def test_a_picture_shows_only_percentiles_with_ten_slower_calls(count, named):
+    timings = range(1, count + 1)
+    assert [name for name, _ in picture.marks(timings)] == named
+    assert picture.tail(timings)[-1][1] in ([1] if count == 1 else range(count - 13, count - 8))

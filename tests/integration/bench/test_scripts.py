@@ -1,10 +1,11 @@
-"""Everything in `benchmarks/` still runs. Speed is not checked."""
+"""Everything in `benchmarks/` still runs. Only `make bench` checks speed."""
 
 from __future__ import annotations
 
 import json
 import os
 import re
+import runpy
 import shutil
 import subprocess
 import sys
@@ -12,11 +13,12 @@ import sys
 import pytest
 from tests.harness.compiled_sources import ROOT
 from tests.harness.postgresql_server import programs
+from tests.harness.speed import fast_enough
 
 pytestmark = [pytest.mark.undisturbed("a benchmark measures time"), pytest.mark.uninstrumented]
 
 FOLDER = ROOT / "benchmarks"
-NO_SCRIPTS = {"conftest", "observers", "options", "worker_pauses"}
+NO_SCRIPTS = {"conftest", "distributions", "observers", "options", "worker_pauses"}
 SCRIPTS = sorted({path.stem for path in FOLDER.glob("*.py") if not path.stem.startswith("test_")} - NO_SCRIPTS)
 # The last thing that each one prints, with its figure.
 ENDS = {
@@ -83,7 +85,7 @@ def test_a_script_has_a_quick_mode(name, tmp_path):
 
 def test_the_microbenchmarks_run_without_timing(tmp_path):
     printed = run("-m", "pytest", FOLDER, "--benchmark-disable", "-p", "no:cacheprovider", cwd=tmp_path)
-    assert re.search(r"\b38 passed, 3 skipped\b", printed), printed
+    assert re.search(r"\b40 passed in\b", printed), printed
 
 
 def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):
@@ -98,9 +100,49 @@ def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):
     assert [name for name in (*from_memory, *by_quorum) if name not in table] == []
     assert max(saved[name]["min"] for name in from_memory) < min(saved[name]["min"] for name in by_quorum)
     assert (tmp_path / "reads.png").read_bytes().startswith(b"\x89PNG")
-    assert 0 < cases["test_get_on_the_leader"]["extra_info"]["p50_ns"] < cases[by_quorum[0]]["extra_info"]["p99_ns"]
+    assert 0 < cases["test_get_on_the_leader"]["extra_info"]["p50_ns"] < cases[by_quorum[0]]["extra_info"]["p50_ns"]
+    saving = cases[by_quorum[0]]["extra_info"]
+    assert 1 < saving["ratio_low"] <= saving["ratio"] <= saving["ratio_high"]
+    assert re.search(r"ReadIndex takes [\d,.]+ times as long as a lease read \(95% confidence interval", printed)
     assert ">1000" not in printed
     delayed = cases["test_delayed[Lua script-10ms-read_index]"]
     assert delayed["stats"]["iterations"] == 1
     assert delayed["extra_info"]["quorum_rounds_per_read"] > 0
     assert min(delayed["extra_info"]["p50_ns"], delayed["extra_info"]["round_trip_ns"]) > 20e6
+
+
+@pytest.mark.figures
+@pytest.mark.parametrize(
+    ("name", "row", "bound"),
+    [("fence", "Python ratio", 0.95), ("fence", "compiled ratio", 1.15), ("machine_read", "ratio", 2.0)],
+)
+def test_a_lease_check_costs_little_more_than_what_it_must_contain(name, row, bound, tmp_path):
+    runs = (run(FOLDER / f"{name}.py", cwd=tmp_path) for _ in range(3))  # the noise of a machine only ever adds
+    best = min(float(re.search(rf"^{row} +([\d.]+)", printed, re.MULTILINE)[1]) for printed in runs)
+    fast_enough(best <= bound, f"the {row} is {best}, and the bound is {bound}")
+
+
+def test_numpy_draws_the_same_distribution_as_plain_python():
+    from tenure._bench import picture
+
+    density = runpy.run_path(FOLDER / "distributions.py")["density"]
+    timings = [101 + number**2 % 977 for number in range(2000)] + [54_321] * 300
+    for ours, plain in zip(density(timings, 2, 5), picture.density(timings, 2, 5), strict=True):
+        assert ours == pytest.approx(plain)
+
+
+def test_the_interval_of_a_ratio_narrows_with_the_rounds_and_ignores_a_stall():
+    interval = runpy.run_path(FOLDER / "distributions.py")["ratio_with_interval"]
+    rounds = [(2.0, 2.0 * ratio) for ratio in range(90, 111)]
+    assert interval([(1.0, 7.0), (3.0, 21.0)]) == (7, 7, 7)
+    (ratio, low, high), (_, narrow_low, narrow_high) = interval(rounds), interval(rounds * 20)
+    assert 90 < low < narrow_low <= ratio == 100 <= narrow_high < high < 110
+    assert interval([*rounds[:-1], (2.0, 1e9)]) == (ratio, low, high)
+
+
+def test_a_microbenchmark_that_loses_its_leader_is_skipped_and_any_other_error_fails(tmp_path):
+    shutil.copy(FOLDER / "conftest.py", tmp_path)
+    cases = "from tenure import errors\ndef test_stall(): raise errors.OutcomeUnknown('')\n"
+    (tmp_path / "test_it.py").write_text(cases + "def test_fault(): raise errors.Closed('')\n")
+    with pytest.raises(AssertionError, match="1 failed, 1 skipped"):
+        run("-m", "pytest", "-p", "no:cacheprovider", cwd=tmp_path)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Protocol, Self
 from tenure._bench.leases import clients
 from tenure._bench.leases.member import Member
 from tenure._bench.leases.relay import HOST, Relay, without_nagle
-from tenure._bench.processes import Remote, close_all
+from tenure._bench.processes import Remote, RemoteFailure, close_all
 from tenure._bench.timing import each_call_ns
 from tenure.engine._network.ports import reserved_ports
 
@@ -111,7 +111,8 @@ class Cluster:
         def leads() -> object:
             for follower in self.followers:
                 if follower.call("leads"):
-                    follower.call("hand_over", 1)
+                    with contextlib.suppress(RemoteFailure):  # an election came first
+                        follower.call("hand_over", 1)
             return self.leader.call("leads")
 
         wait_until(leads, "member 1 to lead")

@@ -21,17 +21,19 @@ from tenure._bench.picture import (
     tidy,
 )
 from tenure._bench.results import times
+from tenure._bench.timing import percentile, supports
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from tenure._bench.leases.results import Comparison, Row, Side
+    from tenure._bench.leases.results import Comparison, Row
     from tenure._bench.leases.timeline import Timeline
 
 __all__ = ["write_delays", "write_timeline"]
 
 STALE = "#d946ef"  # red would look like ReadIndex
+BANDS = (0.99, 0.9)  # one caller makes too few calls for a p99 at a round trip of 20 ms
 
 
 def titled(height: float, title: str, caption: str) -> Any:
@@ -48,8 +50,8 @@ def write_delays(comparison: Comparison, path: Path) -> None:
     figure = titled(
         8.0,
         "What a lease saves, as the members move apart",
-        "A line is the median of single calls, and its band reaches up to p99. "
-        "A number is ReadIndex's median against the lease's.\n"
+        "A line is the median of all calls, and a band reaches up to the percentile on the left. "
+        "A number is the ratio in the median round.\n"
         f"Messages pass a relay, with round trips of {trips}. "
         f"A timing includes {spoken(comparison.clock_ns)} for the clock;\n"
         f"with 64 callers it begins when the call was due, and includes {spoken(comparison.wakeup_ns)} for waking up.",
@@ -61,12 +63,13 @@ def write_delays(comparison: Comparison, path: Path) -> None:
     for line, load, label in zip(panels, (ONE_CALLER, BESIDE_WRITERS), labels, strict=True):
         rows = [row for row in comparison.rows if row.load == load]
         sides = [side for row in rows for side in (row.lease, row.read_index)]
-        low = math.floor(math.log10(min(min(row.medians_ns) for row in rows)))
-        high = math.ceil(math.log10(max(map(top_of, sides))))
+        low = math.floor(math.log10(min(min(percentiles_of(row, 0.5)) for row in rows)))
+        band = next((one for one in BANDS if all(supports(side.calls, one) for side in sides)), 0.5)
+        high = math.ceil(math.log10(max(max(percentiles_of(row, band)) for row in rows)))
         for axes, call in zip(line, calls, strict=True):
-            draw_panel(axes, [row for row in rows if row.call == call])
+            draw_panel(axes, [row for row in rows if row.call == call], band)
         line[0].set_ylim(10.0**low, 10.0**high)
-        line[0].set_ylabel(label, color=INK, fontsize=10.5, fontweight="bold")
+        line[0].set_ylabel(f"{label}, to p{100 * band:.0f}", color=INK, fontsize=10.5, fontweight="bold")
         label_decades(line[0].yaxis, low, high)
     for axes, call in zip(panels[0], calls, strict=True):
         axes.set_title(call, fontsize=11, fontweight="bold", color=INK)
@@ -75,20 +78,24 @@ def write_delays(comparison: Comparison, path: Path) -> None:
     figure.savefig(path)
 
 
-def top_of(side: Side) -> float:
-    """The upper edge of a band. A short run has too few calls for a p99."""
-    return side.percentiles_ns()["p99"] or max(side.medians_ns)
+def percentiles_of(row: Row, fraction: float) -> list[float]:
+    """A percentile of the lease and of ReadIndex, over all rounds.
+
+    Each row has another median round, so the values of those rounds would show the machine's changes as a slope.
+    """
+    return [percentile(sorted(side.timings.all()), fraction) for side in (row.lease, row.read_index)]
 
 
-def draw_panel(axes: Any, rows: Sequence[Row]) -> None:
+def draw_panel(axes: Any, rows: Sequence[Row], band: float) -> None:
     x = range(len(rows))
     axes.set_yscale("log")
-    of_lease, of_read_index = zip(*(row.medians_ns for row in rows), strict=True)
-    for name, colour, medians, sides in (
-        ("ReadIndex", READ_INDEX, of_read_index, [row.read_index for row in rows]),
-        ("lease", LEASE, of_lease, [row.lease for row in rows]),
+    of_lease, of_read_index = zip(*(percentiles_of(row, 0.5) for row in rows), strict=True)
+    lease_tops, read_index_tops = zip(*(percentiles_of(row, band) for row in rows), strict=True)
+    for name, colour, medians, tops in (
+        ("ReadIndex", READ_INDEX, of_read_index, read_index_tops),
+        ("lease", LEASE, of_lease, lease_tops),
     ):
-        axes.fill_between(x, medians, list(map(top_of, sides)), color=colour, alpha=0.13, linewidth=0)
+        axes.fill_between(x, medians, tops, color=colour, alpha=0.13, linewidth=0)
         axes.plot(x, medians, color=colour, linewidth=2, marker="o", markersize=5, label=name)
     for at, row in enumerate(rows):
         axes.annotate(

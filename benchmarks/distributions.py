@@ -1,0 +1,33 @@
+"""The microbenchmarks' statistics, by numpy. `tenure bench` does not use them, so that it runs without numpy."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from tenure._bench.picture import SMOOTHING, STEPS_A_DECADE
+
+RESAMPLES = 10_000
+CONFIDENCE = 0.95
+
+
+def density(nanoseconds: Sequence[int], low: int, high: int) -> list[tuple[float, float]]:
+    """(log10 of latency, height): a smoothed histogram from 10**low to 10**high nanoseconds, with its peak at 1."""
+    powers = np.log10(np.maximum(nanoseconds, 1)).clip(low, high)
+    counts, edges = np.histogram(powers, bins=(high - low) * STEPS_A_DECADE, range=(low, high))
+    heights = np.convolve(counts, SMOOTHING, mode="same")
+    return list(zip(((edges[:-1] + edges[1:]) / 2).tolist(), (heights / heights.max()).tolist(), strict=True))
+
+
+def ratio_with_interval(rounds: Sequence[tuple[float, float]]) -> tuple[float, float, float]:
+    """Return the median of the rounds' ratios, second to first, and the ends of its confidence interval.
+
+    The bootstrap draws whole rounds. Calls that follow each other meet the same state of the machine, so drawing
+    single calls would give an interval that is far too narrow.
+    """
+    first, second = np.transpose(rounds)
+    ratios = second / first
+    medians = np.median(np.random.default_rng(0).choice(ratios, (RESAMPLES, len(ratios))), axis=1)
+    low, high = np.quantile(medians, [(1 - CONFIDENCE) / 2, (1 + CONFIDENCE) / 2])
+    return float(np.median(ratios)), float(low), float(high)
