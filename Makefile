@@ -120,6 +120,20 @@ microbenchmarks: build
 		--benchmark-json build/microbenchmarks/reads.json \
 		--benchmark-columns median,iqr,min,rounds --benchmark-sort mean --benchmark-name short $(PYTEST_ARGS)
 
+# Measures the manual's main figures again, on a quiet machine, and puts them into its tables and plots and into the README.
+# failover.py exits with 1 if it misses a goal, which is no reason to drop its figures.
+.PHONY: figures
+figures: build $(TOOLS)
+	rm -rf build/figures
+	$(BIN)/python -m tenure.cli bench --goals --json build/figures/findings.json
+	$(BIN)/python -m tenure.cli bench --leases --goals --json build/figures/leases.json --plot build/figures
+	-$(BIN)/python benchmarks/failover.py --kills 9 --stops 3 --transfers 3 --workers 3 --json build/figures/failover.json
+	$(BIN)/python -m pytest benchmarks/test_cluster.py --quiet -k 'test_lease_read or on_the_leader or by_read_index' \
+		--benchmark-json build/figures/reads.json
+	$(BIN)/python -m tests.integration.docs.figures build/figures
+	cp build/figures/*.png docs/images/
+	$(BIN)/python -m tests.integration.docs.reference
+
 ruff: $(READY)
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check

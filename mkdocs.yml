@@ -110,6 +110,7 @@ nav:
   - Internals:
       - internals/index.md
       - internals/hot-path.md
+      - internals/origin.md
       - internals/changing.md
       - internals/lease-safety.md
       - internals/membership.md

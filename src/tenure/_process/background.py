@@ -341,7 +341,8 @@ class Background:
             finally:
                 self._thread = None
                 self._driving.release()
-            if not (self._needs or (self._notes and may_keep_threads())):  # a caller may have seen the lock held
+            # A caller that found `_driving` still held has started no thread for its work, so look for such work again.
+            if not (self._needs or (self._notes and may_keep_threads())):
                 return
 
     def _serve(self) -> None:

@@ -38,6 +38,7 @@ from tenure.cli.app import app
 from tenure.config import Config
 
 from .documents import ROOT
+from .figures import headline_rows
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -45,29 +46,6 @@ if TYPE_CHECKING:
 MARK = "<!-- made by `make reference` -->\n"
 END = "<!-- until here -->\n"
 
-HEADLINES = {  # rows of the benchmarks, and what a newcomer calls them
-    "kv.get(), live leader": "`get` on the leader",
-    "read through the C interface": "the same through the [C interface](docs/c-interface.md)",
-    "lease_read(), live leader": "the lease check alone, which reads no key",
-    "kv.get(), follower with a grant": '`get` on a follower with `reads="everywhere"`',
-    "kv.get(), follower, p50": "`get` on a follower otherwise, median",
-    "durable write p50": "a write by one client, median",
-    "durable writes, 64 callers": "writes by 64 clients in the leader's process",
-    "Redis GET, 50 clients": "Redis `GET` by 50 clients",
-}
-AGAINST_READ_INDEX = {
-    "`get`, no relay": "`get` under a lease, as plotted above",
-    "`get`, 1 ms": "the same through a relay that adds 1 ms each way",
-    "Lua script, 1 ms": "a Redis client's Lua script, with that relay",
-}
-AGAINST_REDIS = {  # its clients
-    "`redis.asyncio` with hiredis": (
-        "64 tasks await writes: one member, no network hop",
-        "redis.asyncio, Redis syncs too",
-    ),
-    "valkey-glide": ("the same", "valkey-glide"),
-}
-FAILOVER = "leader killed, until the next write"
 FAMILIES = {  # of commands, by how their names begin; the options that a whole family has are shown once
     "Running members": ("demo", "serve", "status", "secret", "run-schedules"),
     "Keys and locks": ("get", "set", "delete", "ttl", "keys", "watch", "locks", "revoke", "schedules", "page"),
@@ -103,19 +81,8 @@ def table(head: tuple[str, ...], rows: Iterable[Iterable[str]]) -> str:
 
 
 def headline_figures() -> str:
-    """Rows of the tables in `docs/benchmarks.md`."""
-    text = (ROOT / "docs" / "benchmarks.md").read_text(encoding="utf-8")
-    lines = ([cell.strip() for cell in line.split("|")] for line in text.splitlines() if line.startswith("| "))
-    found = {cells[1]: cells[2:5] for cells in lines}
-    leases = ((meaning, *found[name]) for name, meaning in AGAINST_READ_INDEX.items())
-    rows = [(meaning, ours, f"{theirs} (ReadIndex)", f"1/{ratio}") for meaning, ours, theirs, ratio in leases]
-    rows += [(meaning, *found[name]) for name, meaning in HEADLINES.items()]
-    for name, (meaning, client) in AGAINST_REDIS.items():
-        ours, theirs, ratio = found[name]
-        rows.append((meaning, ours, f"{theirs} ({client})", ratio))
-    failover = ("failover: from killing the leader to the next write, median", found[FAILOVER][0], "", "")
-    text = table(("", "tenure", "for comparison", "ratio"), [*rows, failover])
-    return text.replace("(skeleton)", "(the same messages and disk syncs without Raft)")
+    """A few rows of the tables in `docs/benchmarks.md`."""
+    return table(("", "tenure", "for comparison", "tenure is"), headline_rows())
 
 
 def settings() -> str:

@@ -1,4 +1,4 @@
-"""In the tables of figures, each ratio is the quotient of the two values before it."""
+"""In the tables of figures, each ratio is the quotient of the two values before it. New results find their rows."""
 
 from __future__ import annotations
 
@@ -7,6 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tenure._bench.results import HEADLINE
+
+from . import figures
 from .documents import ROOT
 
 if TYPE_CHECKING:
@@ -42,9 +45,8 @@ def divisions(page: str) -> Iterator[tuple[str, str, str]]:
                 yield (reference, value, ratio) if is_saving else (value, reference, ratio)
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/benchmarks.md"])
-def test_each_ratio_is_the_quotient_of_its_values(page: str) -> None:
-    rows = list(divisions(page))
+def test_each_ratio_is_the_quotient_of_its_values() -> None:
+    rows = list(divisions(figures.BENCHMARKS))
     assert len(rows) >= 10
     assert [row for row in rows if not is_quotient(*row)] == []
 
@@ -55,3 +57,31 @@ def test_only_rounding_may_separate_a_ratio_from_the_quotient() -> None:
     assert is_quotient("623 ns", "2.86 ms (ReadIndex)", "1/4,596")
     assert not is_quotient("623 ns", "2.86 ms (ReadIndex)", "1/4,620")
     assert not is_quotient("623 ns", "2.86 us (ReadIndex)", "1/4,596")
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs", "shown"),
+    [
+        ("121.8 ns", "78,730 ns (ReadIndex)", ("120 ns", "79 µs (ReadIndex)", "650 times faster")),
+        ("998 us", "500 us", ("1.0 ms", "500 µs", "2.0 times slower")),
+        ("14,068 requests/s", "32,345 requests/s", ("14,000 requests/s", "32,000 requests/s", "2.3 times slower")),
+        ("99 requests/s", "100 requests/s", ("99 requests/s", "100 requests/s", "neither faster nor slower")),
+    ],
+)
+def test_the_readme_has_two_digits_and_says_who_is_faster(ours: str, theirs: str, shown: tuple[str, ...]) -> None:
+    assert figures.compared("", ours, theirs)[1:] == shown
+
+
+def test_new_results_replace_their_rows_and_the_others_are_named() -> None:
+    page = (ROOT / figures.BENCHMARKS).read_text(encoding="utf-8")
+    finding = {"name": HEADLINE, "value": 100, "unit": "ns", "reference": 65_000, "reference_name": "ReadIndex"}
+    results = figures.of_bench([finding, finding | {"name": "kv.get(), live leader", "value": 7, "reference": None}])
+    pauses = [{"kind": kind, "what": what, "p50": 4.2, "max": 1234} for kind, what in figures.FAILOVERS]
+    text, kept = figures.with_rows(page, results | figures.of_failover({"rows": pauses}))
+    assert f"| --- |\n| {HEADLINE} | 100 ns | 65,000 ns (ReadIndex) | 1/650 |\n" in text
+    assert "\n| kv.get(), live leader | 7 ns |  |  |\n" in text
+    assert text.count(" | 4 ms | 1.23 s |\n") == len(pauses)
+    assert "ReadIndex p50" in kept
+    assert not {"PutItem", *figures.FAILOVERS.values()} & set(kept)
+    assert figures.with_rows(text, results)[0] == text
+    assert figures.MACHINE.search(page)

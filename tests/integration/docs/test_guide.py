@@ -137,7 +137,9 @@ def test_python_examples(document, folder):
     for block in found:
         script += "\n" * (block.line - 1 - script.count("\n")) + block.text
     script = WITHOUT_BATCHES.sub(r"\1    max_batch = 100\n", script)
-    run([sys.executable, "-W", "error", "-"], script, work, environment)
+    output = run([sys.executable, "-W", "error", "-"], script, work, environment)
+    if document == "README.md":
+        assert len(re.findall(r"^member [123] reads b'hello'$", output, re.MULTILINE)) == 2
 
 
 @pytest.mark.parametrize("document", tiered([page for page in (*DOCUMENTS, *EARLIER) if commands(parsed(page))]))
@@ -155,9 +157,8 @@ def test_console_examples(document, folder):
     script = AS_NEW_USER.sub(r"\1\2\n\g<0>", "\n".join(typed) + "\n")
     output = run(["bash", "-eu", "-o", "pipefail"], script, work, environment)
     assert "Traceback" not in output
-    if document == "README.md":
-        assert re.findall(r"new checkout: (\w+)", output) == ["False", "True"]
     if document == "docs/getting-started.md":
+        assert re.findall(r"new checkout: (\w+)", output) == ["False", "True"]
         assert output.count('"ready": true') == 3
         assert re.findall(r"^visit (\d+)$", output, re.MULTILINE) == ["1", "2", "1", "2"]
         assert "\n2\n" in output
@@ -174,6 +175,7 @@ def test_console_examples(document, folder):
         assert '"Streams": []' in output
         assert output.count("healthy: 127.0.0.1") == 3
     if document == "docs/backup.md":
+        assert "\nsmall\n" in output  # in the single directory
         assert output.count("\ngreen\n") == 2  # in the restored cluster, and copied back from there
     if document == "docs/migration.md":
         assert output.count(" 0 not copied, 0 different\n") == 5

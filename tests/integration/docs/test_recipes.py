@@ -16,6 +16,8 @@ from pathlib import Path
 
 import pytest
 from tests.harness.processes import Process
+from tests.harness.product_timeouts import LENGTHEN
+from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.frameworks.instances import Processes, environment
 from tests.integration.sharing.workers import keepers
@@ -210,6 +212,53 @@ def test_fastapi_serves_a_replicated_class_with_one_worker_for_each_member(recip
     assert ask(ports[2], "/seats/1") == (200, '"ann"')
     cooked.start(cooked.commands[0].replace(" &", " --workers 2"))
     wait_until(lambda: 'see "Deploying" in docs/engine.md' in cooked.logs(), "the second worker is refused")
+
+
+# The lifespan takes a second to open the database, and the job takes another before it uses it.
+SLOW_DATABASE = f"""
+import pathlib, time
+{LENGTHEN}; pkgutil.resolve_name("tenure._api.schedules.runner").SETTLING_S = 0
+
+class Slow(sqlite3.Connection):
+    def __init__(self, *arguments, **options):
+        time.sleep(1)
+        super().__init__(*arguments, **options)
+
+    def execute(self, statement):
+        pathlib.Path("begun").touch()
+        time.sleep(1)
+        return super().execute(statement)
+
+sqlite3.connect = Slow
+"""
+
+
+@pytest.mark.parametrize("recipe", [DOCUMENT], indirect=True)
+@pytest.mark.parametrize(
+    "other",
+    [
+        None,
+        "hypercorn --graceful-timeout 60 -b 127.0.0.1:{} app:app",
+        "gunicorn -k asgi -t 120 -b 127.0.0.1:{} app:app",
+    ],
+    ids=["granian", "hypercorn", "gunicorn"],
+)
+def test_a_job_runs_only_while_its_lifespan_is_open(recipe, other):
+    cooked = recipe("A job that needs the lifespan")
+    command = cooked.commands[0] if other is None else other.format(cooked.port("--port"))
+    for package in ("fastapi", command.split()[0]):
+        pytest.importorskip(package, reason="no build for this interpreter")
+    cooked.write_files()
+    with (cooked.folder / "app.py").open("a") as file:
+        file.write(SLOW_DATABASE)
+    with tenure.open(cooked.folder / "data", shared=True, config=STABLE) as store:
+        job = store.every("03:00", name="clean-up", take_part=False)(print)
+        job.run_now()  # so a run is due as soon as the server takes part
+        server = cooked.start(command)
+        wait_until(lambda: (cooked.folder / "begun").exists() or job.last_run(), "the run begins")
+        server.stop()
+        wait_until(lambda: job.last_run().state != "running", "the run ends")
+        assert (job.last_run().state, job.last_run().attempt) == ("done", 1), cooked.logs()
 
 
 def test_flask_keeps_the_store_across_a_reload(recipe):

@@ -67,7 +67,9 @@ class ExitOfBlock:
         if frame is None or frame.f_code.co_code[frame.f_lasti] not in LOOKS_UP_EXIT:
             return MethodType(self._method, lock)
         entry = Entry()
-        leave = partial(lock._leave, entry)  # a method's frame would keep it alive in a traceback
+        # The entry ends when `leave` is freed. An object with a `__call__` in Python would be that frame's `self`,
+        # and a traceback could keep it alive. A `partial` has no frame.
+        leave = partial(lock._leave, entry)
         lock._expect(id(frame), entry, leave)
         return leave
 

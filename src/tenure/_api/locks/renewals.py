@@ -112,7 +112,7 @@ class Renewals:
     def release_later(self, acquisition: Acquisition) -> None:
         """Have the task finish a release that the acquisition's caller could not."""
         self.look_soon()
-        # uWSGI's master may keep no thread, so there it waits for the next call.
+        # In uWSGI's master, the background thread must end before the fork, so the release waits for the next call.
         self._background.need_no_more(acquisition)
 
     def forget(self, acquisition: Acquisition) -> None:

@@ -46,8 +46,9 @@ __all__ = ["Waitlist", "waitlist_of"]
 
 QUEUE_TTL_S = 3.0  # at most; for this long, a first waiter that has died or hangs delays the others
 FIRST_POLL_S, MAX_POLL_S, POLL_GROWTH = 0.002, 0.05, 1.5
-# A turn costs several round trips. So after a party, the next one gathers for a while: this long for each party that
-# the process has in the queue, and at most that long.
+# Each party's turn in the queue costs several round trips, so fewer and larger parties are cheaper. After a party has
+# joined the queue, the next one first collects new waiters: GATHER_S for each of this process's parties in the queue,
+# and MAX_GATHER_S at most.
 GATHER_S, MAX_GATHER_S = 0.002, 0.02
 TRYING_S = 0.25  # the longest that arrivals wait for earlier callers that make an attempt by themselves
 MAX_DOUBLINGS = 6

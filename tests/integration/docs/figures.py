@@ -1,0 +1,195 @@
+"""The measured figures of the manual. `make figures` runs this module to put its results into the pages' tables.
+
+A row is found by its first cell. The README's table is made from those rows, by `make reference`.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import platform
+import re
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from tenure._bench.picture import spoken
+from tenure._bench.results import HEADLINE, number, ratio_text, times
+
+from .documents import ROOT
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+Rows = dict[str, list[str]]  # the other cells, by the first
+
+BENCHMARKS, MORE_FIGURES = "docs/benchmarks.md", "docs/internals/figures.md"
+MACHINE = re.compile(r"(?<=`make figures` measured them on ).*(?=\.$)", re.MULTILINE)
+FIGURE = re.compile(r"([\d,.]+) (\S+)(?: \((.*)\))?")
+SECONDS = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1.0}
+CALLS = {"get": "`get`", "Redis GET": "Redis `GET`", "Lua script": "Lua script", "GetItem": "`GetItem`"}
+FAILOVERS = {  # the kinds and the measures of `benchmarks/failover.py`
+    ("kill", "write_ms"): "leader killed, until the next write",
+    ("stop", "write_ms"): "leader stopped with SIGTERM, pause of writes",
+    ("transfer", "write_ms"): "leadership handed over, pause of writes",
+    ("worker killed", "pause_ms"): (
+        "a worker beside [the keeper](workers.md#the-keeper) is killed, longest pause of any process"
+    ),
+    ("worker exits", "pause_ms"): "such a worker exits",
+    ("lock of a killed worker", "pause_ms"): "a killed worker's lock is passed on, with `release_on_death`",
+    ("leading keeper killed", "pause_ms"): "a keeper that leads is killed, pause on another machine",
+}  # fmt: skip
+REFERENCES = {
+    "skeleton": "the same messages and disk syncs without Raft",
+    "time.monotonic_ns()": "`time.monotonic_ns()`",
+}
+
+
+def rows_of(text: str) -> Rows:
+    lines = ([cell.strip() for cell in line.split("|")] for line in text.splitlines() if line.startswith("| "))
+    return {cells[1]: cells[2:-1] for cells in lines}
+
+
+# ------------------------------------------------------------------------------------------------------- the README
+
+
+def headline_rows() -> Iterator[tuple[str, ...]]:
+    """The README's rows, under names that a newcomer knows."""
+    found = rows_of((ROOT / BENCHMARKS).read_text(encoding="utf-8"))
+    lease_read = next(cells for name, cells in found.items() if name.startswith("lease_read()"))
+    script, by_read_index, *_ = found["Lua script, 1 ms"]
+    yield compared("a lease read, which is the check alone", *lease_read[:2])
+    yield "`get` on the leader: that check and the lookup", rounded(found["kv.get(), live leader"][0]), "", ""
+    yield compared("a Redis client's Lua script, with 1 ms between the members", script, f"{by_read_index} (ReadIndex)")
+    yield compared("a durable write by one client", *found["durable write p50"][:2])
+    yield compared("Redis `GET` by 50 clients", *found["Redis GET, 50 clients"][:2])
+    ours, theirs, _ = found["Redis SET, 50 clients"]
+    yield compared("Redis `SET` by 50 clients", ours, theirs.replace(")", ", without a disk)"))
+    yield (
+        "failover: from killing the leader to the next write",
+        rounded(found[FAILOVERS["kill", "write_ms"]][0]),
+        "",
+        "",
+    )
+
+
+def parsed(cell: str) -> tuple[float, str, str | None]:
+    """A cell's value, its unit, and what it is of. A time is in seconds."""
+    found = FIGURE.fullmatch(cell)
+    assert found, f"{cell!r} is no figure"
+    return float(found[1].replace(",", "")) * SECONDS.get(found[2], 1), found[2], found[3]
+
+
+def two_digits(value: float) -> str:
+    value = float(f"{value:.2g}")
+    return f"{value:,.0f}" if value >= 10 else f"{value:#.2g}"
+
+
+def rounded(cell: str) -> str:
+    value, unit, name = parsed(cell)
+    if unit in SECONDS:
+        unit = max((one for one in SECONDS if float(f"{value:.2g}") >= SECONDS[one]), key=SECONDS.__getitem__)
+        value /= SECONDS[unit]
+    return f"{two_digits(value)} {unit.replace('us', 'µs')}" + (f" ({REFERENCES.get(name, name)})" if name else "")
+
+
+def compared(meaning: str, ours: str, theirs: str) -> tuple[str, ...]:
+    (value, unit, _), (reference, _, _) = parsed(ours), parsed(theirs)
+    speed = reference / value if unit in SECONDS else value / reference
+    factor = two_digits(max(speed, 1 / speed))
+    result = "neither faster nor slower" if factor == "1.0" else f"{factor} times {'faster' if speed > 1 else 'slower'}"
+    return meaning, rounded(ours), rounded(theirs), result
+
+
+# -------------------------------------------------------------------------------------------------------- new results
+
+
+def of_bench(findings: list[dict[str, Any]]) -> Rows:
+    def cells(one: dict[str, Any]) -> list[str]:
+        value = f"{number(one['value'])} {one['unit']}"
+        if one["reference"] is None:
+            return [value, "", ""]
+        reference = f"{number(one['reference'])} {one['unit']} ({one['reference_name']})"
+        return [value, reference, ratio_text(one["value"] / one["reference"])]
+
+    return {one["name"]: cells(one) for one in findings}
+
+
+def duration(nanoseconds: float | None) -> str:
+    return "" if nanoseconds is None else spoken(nanoseconds).replace("µ", "u")
+
+
+def of_leases(found: dict[str, Any]) -> Rows:
+    rows = {
+        f"{CALLS[row['call']]}, 1 ms": [
+            *(duration(row[side]["p50_ns"]) for side in ("lease", "read_index")),
+            times(row["read_index"]["p50_ns"] / row["lease"]["p50_ns"]),
+            *(duration(row[side]["p99_ns"]) for side in ("lease", "read_index")),
+        ]
+        for row in found["rows"]
+        if (row["load"], row["delay_ms"]) == ("one caller", 1)
+    }
+    *slowdowns, _ = (one["ratio"] for one in found["findings"])
+    beside_writers = [row["lease"] for row in found["rows"] if row["load"] == "beside writers"]
+    calls = sum(side["calls"] for side in beside_writers)
+    trips = ", ".join(duration(one["p50_ns"]) for one in found["round_trips"])
+    asked = found["findings"][-1]["value"] * calls / 100
+    slowdown = f"{min(slowdowns):.2f} to {max(slowdowns):.2f}"
+    return rows | {
+        "the relay's round trip with 0, 1 and 10 ms of delay each way": [trips],
+        "reading the clock, which each timing includes": [duration(found["clock_ns"])],
+        "p50 under a lease at 10 ms, against no delay in the same round": [slowdown],
+        "reads beside writers that send a message": [f"{asked:,.0f} of {calls:,}"],
+    }
+
+
+def of_failover(found: dict[str, Any]) -> Rows:
+    def pause(milliseconds: float) -> str:
+        return f"{milliseconds / 1e3:.2f} s" if milliseconds >= 500 else f"{milliseconds:.0f} ms"
+
+    rows = ((FAILOVERS.get((row["kind"], row["what"])), row) for row in found["rows"])
+    return {name: [pause(row["p50"]), pause(row["max"])] for name, row in rows if name}
+
+
+def with_rows(text: str, rows: Rows) -> tuple[str, list[str]]:
+    """Return the page with these rows, and the rows that were not measured although others of their table were."""
+    kept = []
+
+    def renew(table: re.Match[str]) -> str:
+        head, rule, *lines = table[0].splitlines(keepends=True)
+        old = rows_of("".join(lines))
+        if not old.keys() & rows.keys():
+            return table[0]
+        kept.extend(name for name in old if name not in rows)
+        first = {HEADLINE: rows[HEADLINE]} if "lease_read(), live leader" in old else {}
+        new = first | {name: rows.get(name, cells) for name, cells in old.items()}
+        return head + rule + "".join(f"| {' | '.join([name, *cells])} |\n" for name, cells in new.items())
+
+    return re.sub(r"(?:^\|.*\n)+", renew, text, flags=re.MULTILINE), kept
+
+
+def this_machine() -> str:
+    model = re.search(r"^model name\s*: (.*)$", Path("/proc/cpuinfo").read_text(encoding="utf-8"), re.MULTILINE)
+    version = ".".join(platform.python_version_tuple()[:2])
+    return f"{os.cpu_count()} virtual cores ({model[1] if model else platform.machine()}) with CPython {version}"
+
+
+def results_in(folder: Path) -> Rows:
+    readers = {"findings.json": of_bench, "leases.json": of_leases, "failover.json": of_failover}
+    rows: Rows = {}
+    for name, read in readers.items():
+        rows |= read(json.loads((folder / name).read_text(encoding="utf-8")))
+    return rows
+
+
+def main(folder: Path) -> None:
+    rows = results_in(folder)
+    for page in (ROOT / BENCHMARKS, ROOT / MORE_FIGURES):
+        text, kept = with_rows(page.read_text(encoding="utf-8"), rows)
+        page.write_text(MACHINE.sub(this_machine(), text), encoding="utf-8")
+        for name in kept:
+            print(f"{page.name}: {name!r} was not measured, and is still from the former machine: measure or remove it")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

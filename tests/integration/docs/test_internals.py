@@ -1,0 +1,42 @@
+"""The map of the source and the page on the design's origin still describe the source."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+
+import pytest
+
+from .documents import ROOT
+
+SOURCES = (ROOT / "cython/tenure", ROOT / "src/tenure")
+SUFFIXES = {".py", ".pyx", ".pxd", ".hpp", ".sql", ".js"}
+
+
+def rows(page: str) -> list[list[str]]:
+    lines = (ROOT / "docs/internals" / page).read_text(encoding="utf-8").splitlines()
+    return [[cell.strip() for cell in line.split("|")[1:-1]] for line in lines if line.startswith("|")]
+
+
+def test_the_map_has_every_folder_with_its_share_of_the_lines() -> None:
+    parts = [(re.findall(r"`(.*?)`", row[2]), int(row[3][:-2])) for row in rows("index.md") if row[-1].endswith(" %")]
+    listed = {folder for folders, _ in parts for folder in folders}
+    lines: Counter[str] = Counter()
+    for root in SOURCES:
+        for path in (path for path in root.rglob("*") if path.suffix in SUFFIXES):
+            *folders, _ = path.relative_to(root).parts
+            folder = "/".join(folders[:2] if "/".join(folders[:2]) in listed else folders[:1])
+            lines[folder] += path.read_bytes().count(b"\n")
+    assert set(lines) - {""} == listed
+    shares = [round(100 * sum(lines[folder] for folder in folders) / lines.total()) for folders, _ in parts]
+    assert [share for _, share in parts] == pytest.approx(shares, abs=2), f"the shares are now {shares}"
+
+
+def test_the_files_and_tests_of_the_origins_parts_exist() -> None:
+    cells = [cell for row in rows("origin.md") for cell in row]
+    found = [one for cell in cells for one in re.findall(r"`([\w/]+\.(?:py|pyx|hpp))`((?:[:,] `test_\w+`)*)", cell)]
+    assert len(found) > 20
+    for name, tests in found:
+        [path] = [root / name for root in (*SOURCES, ROOT / "tests") if (root / name).exists()]
+        for test in re.findall(r"test_\w+", tests):
+            assert f"def {test}(" in path.read_text(encoding="utf-8"), f"{name} has no {test}"
