@@ -10,6 +10,7 @@
 from __future__ import annotations
 
 import dataclasses
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -26,8 +27,9 @@ if TYPE_CHECKING:
     from tenure.admin import AdminClient
     from tenure.cli.admin_options import Decorated
 
-__all__ = ["Endpoints", "cluster_options", "endpoints_at", "endpoints_of", "is_admin_typed"]
+__all__ = ["STATUS_TIMEOUT_S", "Endpoints", "cluster_options", "endpoints_at", "endpoints_of", "is_admin_typed"]
 
+STATUS_TIMEOUT_S = 2.0
 NO_CLUSTER = "Give a member's admin address with --admin, or the settings file with --url or TENURE_URL."
 
 
@@ -48,7 +50,23 @@ class Endpoints:
         """Return a client that asks the first member that answers."""
         from tenure.admin import AdminClient
 
-        return AdminClient(self.addresses, token=self.token, tls=self.tls)
+        addresses = self._leader_first() if self.are_from_settings else self.addresses
+        return AdminClient(addresses, token=self.token, tls=self.tls)
+
+    def _leader_first(self) -> list[str]:
+        """A file's first member may hang, or may run although it was removed or is not added yet."""
+        from tenure.admin import ask_status
+
+        def rank(address: str) -> tuple[bool, int]:
+            try:
+                report = ask_status(address, timeout=STATUS_TIMEOUT_S, tls=self.tls)
+            except (TenureError, OSError):
+                return False, -1
+            return report.get("state") == "leader", report.get("term", 0)
+
+        with ThreadPoolExecutor(len(self.addresses)) as pool:
+            ranks = dict(zip(self.addresses, pool.map(rank, self.addresses), strict=True))
+        return sorted(self.addresses, key=ranks.__getitem__, reverse=True)
 
 
 def cluster_options(command: Decorated) -> Decorated:

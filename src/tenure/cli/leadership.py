@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from tenure.cli.admin_options import admin_options, ask, echo_json
-from tenure.cli.cluster_options import cluster_options, endpoints_at, endpoints_of
+from tenure.cli.cluster_options import STATUS_TIMEOUT_S, cluster_options, endpoints_at, endpoints_of
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -16,8 +16,6 @@ if TYPE_CHECKING:
     from tenure.cli.cluster_options import Endpoints
 
 __all__ = ["snapshot", "transfer_leader"]
-
-STATUS_TIMEOUT_S = 2.0
 
 
 @click.command("transfer-leader")

@@ -12,7 +12,7 @@ from tests.harness.ports import free_port
 from tests.unit.admin.fake_members import FakeMembers
 
 from tenure.admin import AdminServer, MemberControl
-from tenure.cli import postgresql
+from tenure.cli import cluster_options, postgresql
 from tenure.cli.app import app
 
 TOKEN = "correct-horse-battery-staple"
@@ -20,11 +20,11 @@ DATABASE = "postgresql://app@127.0.0.1/shop"
 
 
 class Report:
-    def __init__(self, member_id):
-        self._member_id = member_id
+    def __init__(self, member_id, state):
+        self._member_id, self._state = member_id, state
 
     def status(self):
-        return {"member_id": self._member_id, "state": "leader", "members": {}}
+        return {"member_id": self._member_id, "state": self._state, "members": {}}
 
 
 def settings(path, *admins, top="", member=""):
@@ -40,9 +40,11 @@ def settings(path, *admins, top="", member=""):
 def endpoint():
     with contextlib.ExitStack() as stack:
 
-        def start(member_id, **options):
-            control = MemberControl(FakeMembers())
-            server = stack.enter_context(AdminServer(Report(member_id), "127.0.0.1", 0, control=control, **options))
+        def start(member_id, state="leader", engine=None, **options):
+            control = MemberControl(engine or FakeMembers())
+            server = stack.enter_context(
+                AdminServer(Report(member_id, state), "127.0.0.1", 0, control=control, **options)
+            )
             return f"127.0.0.1:{server.port}"
 
         yield start
@@ -85,6 +87,14 @@ def test_a_silent_address_of_the_file_counts_only_if_no_member_knows_better(endp
     done = tenure("status", "--url", settings(tmp_path / "cluster.toml", removed))
     assert done.exit_code == 1
     assert removed in done.stdout
+
+
+def test_of_the_members_in_a_file_the_leader_is_asked(endpoint, tmp_path, monkeypatch):
+    monkeypatch.setattr(cluster_options, "STATUS_TIMEOUT_S", 60)
+    removed, leader = FakeMembers(), FakeMembers()
+    file = settings(tmp_path / "cluster.toml", endpoint(1, "follower", removed), endpoint(2, "leader", leader))
+    assert tenure("members", "remove", "3", "--url", file).exit_code == 0
+    assert (removed.voters, leader.voters) == ({1, 2, 3}, {1, 2})
 
 
 @pytest.mark.parametrize("command", ["members list", "members remove 3", "transfer-leader 2"])
