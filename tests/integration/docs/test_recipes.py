@@ -216,7 +216,7 @@ def test_fastapi_serves_a_replicated_class_with_one_worker_for_each_member(recip
 
 # The lifespan takes a second to open the database, and the job takes another before it uses it.
 SLOW_DATABASE = f"""
-import pathlib, time
+import pathlib, sqlite3, time
 {LENGTHEN}; pkgutil.resolve_name("tenure._api.schedules.runner").SETTLING_S = 0
 
 class Slow(sqlite3.Connection):
@@ -249,8 +249,7 @@ def test_a_job_runs_only_while_its_lifespan_is_open(recipe, other):
     for package in ("fastapi", command.split()[0]):
         pytest.importorskip(package, reason="no build for this interpreter")
     cooked.write_files()
-    with (cooked.folder / "app.py").open("a") as file:
-        file.write(SLOW_DATABASE)
+    (cooked.folder / "app.py").write_text(SLOW_DATABASE + (cooked.folder / "app.py").read_text())
     with tenure.open(cooked.folder / "data", shared=True, config=STABLE) as store:
         job = store.every("03:00", name="clean-up", take_part=False)(print)
         job.run_now()  # so a run is due as soon as the server takes part
