@@ -51,6 +51,7 @@ def pytest_runtest_call():
         pytest.skip(f"the machine is too busy for the cluster to keep its leader: {error!r}")
 
 
+@pytest.hookimpl(trylast=True)  # below the tables
 def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
     for sentence in config.stash[SENTENCES]:
         terminalreporter.write_line(sentence)

@@ -76,7 +76,7 @@ def spoken(nanoseconds: float) -> str:
 
 def decades(shapes: Sequence[Shape]) -> tuple[int, int]:
     """The powers of ten around all timings."""
-    least = min(min(shape.nanoseconds) for shape in shapes)
+    least = min(min(shape.nanoseconds) for shape in shapes) / 1.25  # so that the axis does not cut a curve off
     most = max(max([*shape.nanoseconds, *shape.bare]) for shape in shapes)
     return math.floor(math.log10(max(1, least))), math.ceil(math.log10(max(10, most)))
 

@@ -69,7 +69,9 @@ def write_delays(comparison: Comparison, path: Path) -> None:
         for axes, call in zip(line, calls, strict=True):
             draw_panel(axes, [row for row in rows if row.call == call], band)
         line[0].set_ylim(10.0**low, 10.0**high)
-        line[0].set_ylabel(f"{label}, to p{100 * band:.0f}", color=INK, fontsize=10.5, fontweight="bold")
+        line[0].set_ylabel(
+            f"{label}, to p{100 * band:.0f}" if band in BANDS else label, color=INK, fontsize=10.5, fontweight="bold"
+        )
         label_decades(line[0].yaxis, low, high)
     for axes, call in zip(panels[0], calls, strict=True):
         axes.set_title(call, fontsize=11, fontweight="bold", color=INK)
