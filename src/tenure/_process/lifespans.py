@@ -30,6 +30,7 @@ SEARCH_S = 0.25  # between two searches, once a server is known or expected
 REST_FACTOR = 50  # times the processor time of a walk through all tasks, of which there may be tens of thousands
 SERVER = "uvicorn.server"
 LIFESPAN = "uvicorn.lifespan"  # only a server that starts imports it
+STARTUP = "uvicorn.lifespan.on.startup"  # waits until the application has started
 LOOP_RUNNERS = ("asyncio.runners", "asyncio.base_events", "nest_asyncio")
 
 
@@ -50,11 +51,11 @@ def owners_of(frames: list[FrameType], *modules: str) -> Iterator[Any]:
             yield frame.f_locals.get("self")
 
 
-def awaiting_frames(frames: list[FrameType]) -> list[FrameType]:
-    """Return the frames of all suspended coroutines in the event loops that `frames` run."""
+def awaiting_frames(frames: list[FrameType], besides: asyncio.AbstractEventLoop | None = None) -> list[FrameType]:
+    """Return the frames of all suspended coroutines in the event loops that `frames` run, except the loop `besides`."""
     found = []
     loops = {getattr(owner, "_loop", owner) for owner in owners_of(frames, *LOOP_RUNNERS)}
-    for loop in loops - {None, asyncio._get_running_loop()}:  # the caller's loop is tenure's own
+    for loop in loops - {None, besides}:
         for task in asyncio.all_tasks(loop):
             awaited: Any = task.get_coro()
             while (frame := getattr(awaited, "cr_frame", None)) is not None:
@@ -75,6 +76,13 @@ class Lifespans:
         """Whether a server has not finished its start, or is about to be made. That is true for a minute at most."""
         self._look()
         return now_s() < (self._starting_until or -math.inf)
+
+    def is_in_startup(self) -> bool:
+        """Whether a lifespan has begun and not yet completed its start. That leaves out the application's import."""
+        if LIFESPAN not in sys.modules or ((known := self._servers) and all(one.started for one in known)):
+            return False
+        frames = running_frames()
+        return is_called_by([*frames, *awaiting_frames(frames)], STARTUP)
 
     def is_stopping(self) -> bool:
         """Whether a server is shutting down, or has just done so."""
@@ -112,7 +120,7 @@ class Lifespans:
         if now_s() < self._rests_until:
             return self._servers
         began = time.thread_time()
-        found = set(owners_of(awaiting_frames(frames), SERVER))
+        found = set(owners_of(awaiting_frames(frames, asyncio._get_running_loop()), SERVER))  # that is tenure's loop
         self._rests_until = now_s() + REST_FACTOR * (time.thread_time() - began)
         return found
 

@@ -80,7 +80,7 @@ class DrivenScheduler(Scheduler):
         for known in self.declared.values():
             known.takes_part &= known.is_lasting
 
-    def wake(self, name: str) -> None:
+    def wake(self, name: str, *, for_lifespan: bool = False) -> None:
         """Make the run that `run_now` has asked for. As in production, its failure does not reach the caller."""
         known = self.declared[name]
         self.backend.send(commands.delete([known.plan.request_key]), None)

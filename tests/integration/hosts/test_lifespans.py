@@ -116,6 +116,48 @@ def test_a_lifespan_may_wait_for_a_run_and_a_program_may_go_on_after_its_server(
         assert program.stop() == -signal.SIGTERM
 
 
+ASKING = f"""
+import asyncio, os, sys, tenure
+{PREPARATION}
+pkgutil.resolve_name("tenure._process.lifespans").STARTING_S = 3600
+store, runs = tenure.open("data"), []
+rates = store.every(0.1, name="rates")(lambda: runs.append("rates"))
+early = store.every("@yearly", name="early")(lambda: runs.append("early"))
+early.run_now()  # the lifespan has opened nothing yet
+
+async def ask_for_rates():
+    rates.run_now()
+
+async def app(scope, receive, send):
+    await receive()
+    ways = (ask_for_rates, lambda: asyncio.create_task(ask_for_rates()), lambda: asyncio.to_thread(rates.run_now))
+    for count, ask in enumerate(ways):
+        await ask()
+        while len(runs) <= count:
+            await asyncio.sleep(0.01)
+    await asyncio.sleep(0.6)  # time for runs that must not begin
+    print("during the start:", runs, flush=True)
+    await send(dict(type="lifespan.startup.complete"))
+    while "early" not in runs or runs.count("rates") < 5:
+        await asyncio.sleep(0.01)
+    print("all have run", flush=True)
+    await receive()
+    await send(dict(type="lifespan.shutdown.complete"))
+"""
+
+
+@pytest.mark.parametrize("server", [UVICORN, GUNICORN], ids=["uvicorn", "gunicorn"])
+def test_a_run_that_the_lifespan_asks_for_begins_during_its_start_and_no_other(tmp_path, server):
+    pytest.importorskip(server.split()[1])
+    (tmp_path / "shop.py").write_text(ASKING)
+    with Processes(tmp_path) as processes:
+        processes.start(
+            f"python {server.format(port=free_port()).replace('with_lifespan:asgi', 'shop:app')}", tmp_path, {}
+        )
+        wait_until(lambda: "all have run" in processes.logs())
+        assert "during the start: ['rates', 'rates', 'rates']" in processes.logs()
+
+
 TWICE = """
 import sys, tenure, uvicorn.importer
 from tenure.errors import InvalidArgument

@@ -110,6 +110,7 @@ class Runner:
         self._joined_ms: int | None = None  # the group's date at its declaration
         self._clock_offset_ms = 0.0  # from `now_s` to the group's date, at the latest step
         self._has_announced = False  # whether the first step has compared the record's timetable, and updated it
+        self._lifespan_requests = 0  # calls of `run_now` during a lifespan's start, whose run has not begun
         self._is_stopped = False
         self._is_competing = False
         self._job: Job | None = None
@@ -174,6 +175,11 @@ class Runner:
         if self._sleep is not None and not self._sleep.done():
             self._sleep.set_result(None)
 
+    def wake_for_lifespan(self) -> None:
+        """Wake the task for a run that a starting lifespan has asked for. That run does not wait for the lifespan."""
+        self._lifespan_requests += 1
+        self.wake()
+
     async def _follow(self) -> None:
         is_blocked = False
         while self.is_wanted():
@@ -227,7 +233,7 @@ class Runner:
         is_early = supervisor().awaits_workers()  # first, since the report that ends the wait may name this schedule
         if supervisor().leaves_to_workers(self.plan.name):
             return RETRY_S  # the program may go on after its server
-        if is_early or lifespans().is_starting():
+        if is_early or (lifespans().is_starting() and not await self._is_asked_by_lifespan()):
             self._admitted_at = now_s()  # so that this wait makes no run late
             return RETRY_S / 2
         if is_ending() or (self._loop is not None and not self._loop.is_running()):
@@ -237,6 +243,16 @@ class Runner:
         if gevent_monkey() is not None:
             await self._await_hub()
         return 0.0
+
+    async def _is_asked_by_lifespan(self) -> bool:
+        """Whether the lifespan's request still stands. The process that starts its run deletes the request."""
+        requests = self._lifespan_requests
+        if requests and not await self._is_asked():
+            self._lifespan_requests -= requests  # one that was made during the read stays
+        return self._lifespan_requests > 0
+
+    async def _is_asked(self) -> bool:
+        return await reads.read_async(self._backend, reads.TTL_MS, [self.plan.request_key], None) is not None
 
     async def _await_hub(self) -> None:
         """Wait until gevent's hub (its event loop) runs a greenlet, or raise after `HUB_S` seconds.
@@ -289,7 +305,7 @@ class Runner:
             self._reports.waiting(due_ms, now_ms - max(due_ms, admitted_ms))
         elif not plan.catch_up:
             self._reports.skipped(after_ms, plan.timetable(max(after_ms, now_ms)), now_ms)
-        is_asked = await reads.read_async(self._backend, reads.TTL_MS, [plan.request_key], None) is not None
+        is_asked = await self._is_asked()
         if due_ms is None and not is_asked:
             pause_s = (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
             # Where writes are expensive, most processes should read that the run has begun, and not compete for it.

@@ -30,6 +30,7 @@ from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure._process.greenlets import note_hub
 from tenure._process.hosts import has_threads, is_main_process, loading_module
+from tenure._process.lifespans import lifespans
 from tenure._process.supervision import report_to_parent, supervisor
 from tenure.errors import InvalidArgument, TenureError
 
@@ -128,7 +129,8 @@ class Schedule(Generic[P, R]):
     def run_now(self) -> None:
         """Request one run outside the timetable, without waiting for the run. A process that takes part starts it.
 
-        The run begins after one that is under way. Requests that are made before it begins count as one.
+        The run begins after one that is under way. Requests that are made before it begins count as one. If
+        uvicorn's lifespan makes the request during its start, the run does not wait for that start to end.
 
         Raises:
             Timeout: the request was not accepted within the store's default timeout, and has no effect.
@@ -137,7 +139,7 @@ class Schedule(Generic[P, R]):
         scheduler = self._scheduler()
         request = commands.set(self._plan.request_key, b"%d" % (time.time() * 1000), None, None)
         commands.outcome(spans.send(scheduler.backend, request, None))
-        scheduler.wake(self._plan.name)
+        scheduler.wake(self._plan.name, for_lifespan=lifespans().is_in_startup())
 
     def last_run(self) -> LastRun | None:
         """Return the latest run of any process as a `LastRun`, or None before the first.
@@ -235,10 +237,10 @@ class Scheduler:
             self._stopped.add(runner)
             self._runners.pop(plan.name, None)
 
-    def wake(self, name: str) -> None:
+    def wake(self, name: str, *, for_lifespan: bool = False) -> None:
         """Wake the runner of the schedule `name`, so that it checks for a due or requested run now."""
         if (runner := self._runners.get(name)) is not None:
-            background().post(runner.wake)
+            background().post(runner.wake_for_lifespan if for_lifespan else runner.wake)
 
     def close(self, timeout_s: float) -> None:
         """End all schedules. Waits for runs under way, since other processes would otherwise repeat them."""
