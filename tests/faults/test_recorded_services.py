@@ -199,7 +199,6 @@ def test_users_and_what_they_may_do(sample: Sample) -> None:
     """The contents have lines of user, password and command, with the outcome of each."""
     meant, password = sample.contents["users"], "from the settings"
     with tenure.open(sample.folder / "users", redis="127.0.0.1:0", redis_password=password, config=CONFIG) as store:
-        store.get("any")  # ACL USERS has no fence, and the member may still be applying its log
         url = f"redis://{store.engine.redis_address}"
 
         def outcome(user: str, password: str, command: str) -> str:

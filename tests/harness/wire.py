@@ -61,6 +61,11 @@ class Wire:
         self.file.close()
         self.socket.close()
 
+    def confirmed(self) -> Wire:
+        """Have the member confirm the sign-in now. Otherwise the first command needs a leader for that."""
+        assert isinstance(reply := self.call("WAIT", 0, 0), int), reply
+        return self
+
     def send(self, data: bytes) -> None:
         self.socket.sendall(data)
 

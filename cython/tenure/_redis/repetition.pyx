@@ -11,8 +11,9 @@ from tenure._core.vec cimport Vec
 from tenure._host.requests.repetition cimport NUMBERED, ONCE, REPEATABLE
 from tenure._redis.call cimport FLAG_DEDUPLICATED, is_word, parse_float, parse_integer
 from tenure._redis.commands.own_clients cimport call_envelope
+from tenure._redis.request cimport take_command_name
 from tenure._store.locks cimport lock_shortened
-from tenure._store.tree.codec cimport Reader, number_bytes, put_bytes, reader_of, take_bytes, take_number
+from tenure._store.tree.codec cimport Reader, number_bytes, put_bytes, reader_of, take_bytes
 from tenure._store.tree.node cimport Key
 
 cdef enum:
@@ -97,13 +98,8 @@ cdef Argument block_option(Reader* r) noexcept nogil:
 cdef Blob* shortened(Blob* command, uint64_t waited_ms) noexcept nogil:
     cdef Reader r = reader_of(command.bytes() + 2, command.size - 2)        # see request.pxd
     cdef Argument argument
-    cdef Key name
-    take_number(&r)                         # the database
-    take_number(&r)                         # the number of arguments
-    name = take_bytes(&r)
-    if is_word(name, b"tenure.as"):
-        take_bytes(&r)
-        name = take_bytes(&r)
+    cdef uint64_t count
+    cdef Key name = take_command_name(&r, &count)
     if is_word(name, b"xread") or is_word(name, b"xreadgroup"):
         return with_fewer_milliseconds(command, block_option(&r), waited_ms)
     argument = take_argument(&r)

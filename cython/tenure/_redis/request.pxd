@@ -16,6 +16,7 @@ from libc.stdint cimport int32_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
+from tenure._store.tree.codec cimport Reader
 from tenure._store.tree.node cimport Key
 
 # Encodes a command as a request. Returns null without memory.
@@ -26,6 +27,8 @@ cdef uint64_t request_size(uint32_t database, const Key* arguments, uint32_t cou
 cdef bint request_write(
     char* into, size_t size, int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
 cdef Blob* watch_new(uint32_t database, const Key* keys, uint32_t count) noexcept nogil
+# Reads a `command` up to its name, past a prefix `tenure.as USER`. `count` receives the number of arguments without the prefix.
+cdef Key take_command_name(Reader* r, uint64_t* count) noexcept nogil
 
 # These append a watched key or a part to a transaction's buffer. They return False without memory.
 cdef bint put_watched(Vec[char]* out, uint32_t database, Key key, uint64_t version) noexcept nogil

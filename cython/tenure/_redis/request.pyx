@@ -14,7 +14,8 @@ from tenure._redis.call cimport FLAG_WHILE_PAUSED, Call, Command, reply_array, r
 from tenure._redis.execute cimport check_request, execute_atomic_write, resume_atomic_write
 from tenure._redis.scripting.script_runs cimport busy_with
 from tenure._redis.users.users cimport (
-    ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, User, line_of, tell_refusal, user_may, user_read, user_release, users_in,
+    ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, User, line_is_free, line_of, tell_refusal, user_may, user_read,
+    user_release, users_in,
 )
 from tenure._store.machine cimport LANGUAGE_REDIS, Language, add_language
 from tenure._store.state.collector cimport collect_fields_of
@@ -169,6 +170,18 @@ cdef bint is_mark(Key word) noexcept nogil:
     return word.size == 9 and memcmp(word.bytes, b"tenure.as", 9) == 0
 
 
+cdef Key take_command_name(Reader* r, uint64_t* count) noexcept nogil:
+    cdef Key name
+    take_number(r)                          # the database
+    count[0] = take_number(r)
+    name = take_bytes(r)
+    if count[0] > 2 and is_mark(name):
+        count[0] -= 2
+        take_bytes(r)
+        name = take_bytes(r)
+    return name
+
+
 cdef bint forbidden(Call* c, const char* base, const Root* root) noexcept nogil:
     """Whether the user may not run the command; if so, reply with the error.
 
@@ -180,6 +193,9 @@ cdef bint forbidden(Call* c, const char* base, const Root* root) noexcept nogil:
     cdef uint32_t at
     cdef Key line = line_of(users_in(base, root, &version), c.for_user)
     cdef User u
+    if line_is_free(line):
+        c.for_user.size = 0
+        return False
     memset(&u, 0, sizeof(u))
     if line.size and user_read(&u, line):
         why = user_may(&u, c.command, c.arguments, c.count, &at)

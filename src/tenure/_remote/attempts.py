@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from tenure._remote.member import Member
     from tenure._remote.route import Route
 
-__all__ = ["CLOSED", "NUMBER_TAKEN", "OLD_S", "Attempts", "Kind", "Poll", "Take", "misplaced"]
+__all__ = ["CLOSED", "ELSEWHERE", "NUMBER_TAKEN", "OLD_S", "Attempts", "Kind", "Poll", "Take", "misplaced"]
 
 PAUSE_S = 0.05
 LONG_PAUSE_S = 0.25  # after many failures: in an outage, a thousand callers try again

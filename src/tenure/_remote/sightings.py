@@ -9,6 +9,7 @@ import ssl
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._api.codec import ReplyError
+from tenure._remote.attempts import ELSEWHERE
 from tenure._remote.identities import identity_in, replaced_in
 from tenure._remote.protocol import Replies, fields_of, greeting, wrong_group
 from tenure._wire.resp import encode_command
@@ -91,7 +92,9 @@ class Observer:
             except ReplyError as error:
                 what = wrong_group(str(error))
                 self._is_foreign |= what is not None
-                self._fail(Seen.REFUSING, what or f"it answers {error}")
+                # A member that cannot check the password now has not refused it.
+                seen = Seen.SILENT if str(error).startswith(ELSEWHERE) else Seen.REFUSING
+                self._fail(seen, what or f"it answers {error}")
             except (ssl.SSLError, CredentialsError) as error:
                 self._fail(Seen.SILENT if isinstance(error, ssl.SSLEOFError) else Seen.REFUSING, str(error))
             except Exception as error:  # noqa: BLE001 - also a reply in another protocol, which must not freeze the map

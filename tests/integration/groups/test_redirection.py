@@ -133,6 +133,16 @@ def test_g12_a_member_that_is_cut_off_redirects_and_is_listed_only_as_myself(isl
     wait_until(lambda: listed(island, OTHER) == [LEADER, LEARNER])
 
 
+def test_a_member_that_redirects_closes_the_connections_of_sharded_subscribers(island):
+    with island.wire(LEARNER) as sharded, island.wire(LEARNER) as plain:
+        assert sharded.call("SSUBSCRIBE", KEY)[0] == b"ssubscribe"
+        assert plain.call("SUBSCRIBE", "news")[0] == b"subscribe"
+        island.cut()
+        with pytest.raises(EOFError):
+            sharded.reply()
+        assert plain.call("PING") == [b"pong", b""]
+
+
 def test_g12_no_command_overtakes_a_redirected_one(island):
     def in_transaction():
         wire = stack.enter_context(island.wire(LEARNER))
@@ -159,8 +169,8 @@ def test_g12_no_command_overtakes_a_redirected_one(island):
 
 @pytest.mark.speed
 def test_g12_a_waiting_command_is_redirected_only_once_a_leader_was_seen(island):
-    island.lose_leader()
-    with island.wire(LEARNER) as wire, island.wire(LEARNER) as other:
+    with island.wire(LEARNER).confirmed() as wire, island.wire(LEARNER).confirmed() as other:
+        island.lose_leader()
         wire.pipeline(f"BLPOP {QUEUE} 0; INCR {KEY}")
         wait_until(lambda: b"blocked_clients:1\r\n" in other.call("INFO", "clients"))
         other.pipeline(f"INCR {KEY}; MULTI; INCR {KEY}; EXEC; GET {KEY}")  # these wait for five seconds at most
@@ -180,8 +190,8 @@ def test_g12_no_command_is_redirected_once_a_later_one_has_an_outcome(island):
     def writes():
         return int(re.search(rb"\nwrites:(\d+)", other.call("INFO", "stats"))[1])
 
-    island.lose_leader()
-    with island.wire(LEARNER) as wire, island.wire(LEARNER) as other:
+    with island.wire(LEARNER).confirmed() as wire, island.wire(LEARNER) as other:
+        island.lose_leader()
         before = writes()
         wire.send(encode("INCR", KEY) + encode("SET", KEY, bytes(2 * ISLAND.max_unit_bytes)))
         wait_until(lambda: writes() == before + 2)
@@ -198,6 +208,8 @@ def test_g12_no_command_is_redirected_past_one_in_doubt(island):
         """None if the learner has missed its leader before it could send the first command."""
         island.heal()
         with island.wire(LEARNER) as wire:
+            if wire.call("EXISTS", KEY) not in (0, 1):  # it also confirms the sign-in
+                return None
             island.cut()
             wire.pipeline(f"INCR {KEY}; BLPOP {QUEUE} 0; INCR {KEY}")
             if not wire.reply().startswith(b"UNKNOWN"):

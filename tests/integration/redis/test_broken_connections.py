@@ -59,7 +59,7 @@ def test_a_worker_that_has_left_after_a_reset_takes_no_job(held_apart: Members, 
 
 def test_no_command_is_sent_before_the_lost_ones_are_repeated(held_apart: Members) -> None:
     leader, follower = held_apart.leader(), held_apart.follower()
-    with Wire(follower.port) as wire:
+    with Wire(follower.port).confirmed() as wire:
         for turn in range(3):
             held_apart.network.cut((follower.id, leader.id))
             send_and_await_forwarding(follower, wire, "SET", "colour", turn)
@@ -87,7 +87,7 @@ def test_a_group_may_be_named_like_an_option_of_xreadgroup(held_apart: Members) 
 def test_a_long_pipeline_is_repeated_in_its_order(held_apart: Members) -> None:
     """The second pipeline reuses the slots of the first, so its commands are taken back last to first."""
     leader, follower = held_apart.leader(), held_apart.follower()
-    with Wire(follower.port) as wire:
+    with Wire(follower.port).confirmed() as wire:
         for turn in range(2):
             forwarded = gauge(follower, "forwarded")
             held_apart.network.cut((follower.id, leader.id))

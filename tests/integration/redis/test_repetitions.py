@@ -154,8 +154,8 @@ def test_a_lock_stays_held_when_the_connection_of_its_late_copy_ends(pair: Pair)
     take = locks.encode(locks.TAKE, b"job", 5, ENDLESS_S * 1000)
     assert locks.decode(pair.direct.call("TENURE.TAKE", as_repetition(take)))
     before, clients = pair.sent(), pair.follower.counts()["clients"]
-    pair.network.cut(pair.answers)
-    with Wire(pair.follower.port) as late:
+    with Wire(pair.follower.port).confirmed() as late:
+        pair.network.cut(pair.answers)
         late.send(encode("TENURE.TAKE", take))
         wait_until(lambda: pair.sent() > before)
         # A copy that reaches the leader together with its cancellation is not granted, so no release would follow.

@@ -33,6 +33,7 @@ from tenure._redis.call cimport (
     GROUP_STRING, Call, Command, has_expired, is_word, reply_array, reply_array_around, reply_bulk, reply_error, reply_integer,
     reply_nil, take_integer,
 )
+from tenure._redis.request cimport take_command_name
 from tenure._redis.table cimport command_of, declare
 from tenure._store.deduplication cimport is_padded, offset_of_mark, padded_new, put_padded
 from tenure._store.locks cimport LOCK_GIVE_BACK
@@ -383,8 +384,8 @@ cdef Blob* call_repetition(Blob* command) noexcept nogil:
     cdef Vec[char] out
     cdef Blob* marked
     cdef uint32_t end
-    take_number(&r)                         # the database
-    if take_number(&r) != 2 or not is_word(take_bytes(&r), b"tenure.call"):
+    cdef uint64_t count
+    if not is_word(take_command_name(&r, &count), b"tenure.call") or count != 2:
         return blob_retain(command)
     cdef size_t head_bytes = r.at - command.bytes()
     request = take_bytes(&r)
@@ -418,18 +419,17 @@ cdef const Envelope* call_envelope() noexcept nogil:
 # --------------------------------------------------------------------------------------------- disconnected clients
 
 cdef Blob* withdrawal_new(Blob* request) noexcept nogil:
-    cdef Key command, asked
+    cdef Key asked
+    cdef uint64_t count
     cdef Blob* withdrawal
     cdef Reader r
     r.at = request.bytes() + 2
     r.end = request.bytes() + request.size
     r.bad = request.size < 2
-    take_number(&r)                         # the database
-    if take_number(&r) != 2:
+    if not is_word(take_command_name(&r, &count), b"tenure.take") or count != 2:
         return NULL
-    command = take_bytes(&r)
     asked = take_bytes(&r)
-    if r.bad or not is_word(command, b"tenure.take") or asked.size < 4 or asked.bytes[0] != LANGUAGE_LOCK:
+    if r.bad or asked.size < 4 or asked.bytes[0] != LANGUAGE_LOCK:
         return NULL
     if is_padded(asked.bytes + asked.size):
         withdrawal = blob_new(asked.bytes, asked.size)

@@ -35,3 +35,6 @@ cdef bint side_wants_ticks(const ClientSide* s) noexcept nogil
 cdef uint64_t token_of(const Front* f, uint32_t generation, uint32_t slot) noexcept nogil
 cdef bint watch(int epoll_fd, int operation, int fd, uint64_t token, uint32_t events) noexcept nogil
 cdef void set_option(int fd, int level, int name, int value) noexcept nogil
+# Updates `ClientSide.sends_on`, and returns whether it has changed. When this member begins to send clients on, the clients
+# with sharded subscriptions are closed: they send no command that could be redirected.
+cdef bint notice_redirection(ClientSide* s) noexcept nogil

@@ -33,18 +33,20 @@ from tenure._net.tls cimport (
 from tenure._redis.connections.diagnostics.monitors cimport stop_monitoring, tell_monitor
 from tenure._redis.connections.diagnostics.statistics cimport COUNT_NS, count_command, count_up, statistics_free, statistics_new
 from tenure._redis.connections.dispatch cimport handle_request
-from tenure._redis.connections.local.authentication cimport forget_user, greet, notice_users
+from tenure._redis.connections.local.authentication cimport greet, notice_users, sign_out
+from tenure._redis.connections.local.sign_ins cimport review_failed_fence
 from tenure._redis.connections.pushes.subscribers cimport listeners_free, listeners_new
-from tenure._redis.connections.pushes.subscriptions cimport tell_switch, unsubscribe_all
+from tenure._redis.connections.pushes.subscriptions cimport subscriptions_of, tell_switch, unsubscribe_all
 from tenure._redis.connections.pushes.tracking cimport stop_tracking, tracking_flush
 from tenure._redis.connections.requests.pauses cimport resume_clients
 from tenure._redis.connections.requests.replies cimport op_new, op_refuse, ops_drain, ops_drainable, ops_forget
 from tenure._redis.connections.requests.tagged cimport tagged_beat, tagged_drain, tagged_forget
-from tenure._redis.connections.routing.redirection cimport review_redirection
+from tenure._redis.connections.routing.redirection cimport review_redirection, sends_on
 from tenure._redis.connections.state.addresses cimport MemberAddress, addresses_in, addresses_leader
 from tenure._redis.connections.state.client_directory cimport directory_add, directory_remove
 from tenure._redis.connections.state.types cimport (
-    COMMANDS_PER_PASS, SLOT_BITS, Front, Op, OpKind, forget_parts, forget_watched, front_gauges_free, front_gauges_new,
+    COMMANDS_PER_PASS, FENCE_FAILED, SLOT_BITS, Front, Op, OpKind, forget_parts, forget_watched, front_gauges_free,
+    front_gauges_new,
 )
 from tenure._redis.connections.state.wording cimport error
 from tenure._redis.table cimport command_at, commands_count
@@ -181,7 +183,7 @@ cdef void client_drop(ClientSide* s, Client* c) noexcept nogil:
     """Frees a client that was counted, but that no side has admitted."""
     close(c.fd)
     tls_free(c.tls)
-    forget_user(c)
+    sign_out(c)
     free(c)
     s.gauges.clients.fetch_sub(1, memory_order_relaxed)  # relaxed: statistics, and a limit that may be exceeded briefly
 
@@ -234,7 +236,7 @@ cdef void client_close(ClientSide* s, Client* c) noexcept nogil:
     unsubscribe_all(s, c)
     stop_tracking(s, c)
     stop_monitoring(s, c)
-    forget_user(c)
+    sign_out(c)
     s.clients.data[c.slot] = NULL
     s.free_slots.push(c.slot)
     if c.lingering:
@@ -300,6 +302,11 @@ cdef bint too_much(const ClientSide* s, const Client* c) noexcept nogil:
 
 cdef bint may_read(const ClientSide* s, const Client* c) noexcept nogil:
     return not c.closing and not c.at_end and not c.request_waits and not too_much(s, c)
+
+
+cdef inline bint is_cancelled_by_leaving(const Client* c) noexcept nogil:
+    """Whether the client waits for something that must not happen once it has shut its side down."""
+    return c.blocked or c.paused or c.sign_in.is_cancellable
 
 
 cdef bint is_full(const ClientSide* s, const Client* c) noexcept nogil:
@@ -516,13 +523,15 @@ cdef void flush_client(ClientSide* s, Client* c) noexcept nogil:
         return
     if c.redirection:
         review_redirection(c)
+    if c.sign_in.fence == FENCE_FAILED:
+        review_failed_fence(c)
     send_output(s, c)
     if c.fd < 0:
         return
     if c.closing and c.ops == 0 and unsent(c) == 0:
         linger(s, c)
         return
-    if c.at_end and (c.blocked or c.paused):
+    if c.at_end and is_cancelled_by_leaving(c):
         client_close(s, c)
         return
     if (c.request_waits and c.ops == 0 and not c.paused) or ops_drainable(s, c):
@@ -542,7 +551,7 @@ cdef void flush_client(ClientSide* s, Client* c) noexcept nogil:
         events = EPOLLIN
     if unsent(c) or tls_wants_writable(c.tls):
         events |= EPOLLOUT
-    if c.blocked or c.paused:
+    if is_cancelled_by_leaving(c):
         events |= EPOLLRDHUP        # a disconnect must be noticed even while the client is not read
     want(s, c, events)
 
@@ -558,7 +567,7 @@ cdef void side_on_event(ClientSide* s, uint64_t token, uint32_t events) noexcept
     if c.lingering:
         throw_away(s, c)
         return
-    if (c.blocked or c.paused) and events & EPOLLRDHUP:
+    if is_cancelled_by_leaving(c) and events & EPOLLRDHUP:
         client_close(s, c)
         return
     if events & (EPOLLERR | EPOLLHUP) and not events & EPOLLIN:
@@ -694,6 +703,17 @@ cdef void tell_monitors(ClientSide* s) noexcept nogil:
             client_close(s, c)
         elif c != NULL and c.monitoring:
             mark_dirty(s, c)
+
+
+cdef bint notice_redirection(ClientSide* s) noexcept nogil:
+    cdef size_t i
+    if not s.front.store.share.count or s.sends_on == sends_on(s.front):
+        return False
+    s.sends_on = not s.sends_on
+    for i in range(s.clients.size if s.sends_on else 0):
+        if s.clients.data[i] != NULL and subscriptions_of(s.clients.data[i], True):
+            client_close(s, s.clients.data[i])
+    return True
 
 
 cdef void side_tick(ClientSide* s) noexcept nogil:

@@ -18,6 +18,9 @@ from tenure._redis.connections.diagnostics.statistics cimport (
 )
 from tenure._redis.connections.local.client_commands cimport end_client
 from tenure._redis.connections.local.session cimport session_execute
+from tenure._redis.connections.local.sign_ins cimport (
+    CHECK_DONE, CHECK_NO_MEMORY, CHECK_WAITS, Check, check_sign_in, may_need_check,
+)
 from tenure._redis.connections.local.transactions cimport (
     break_transaction, collect, discard_transaction, is_collecting, transact, write_marked,
 )
@@ -33,9 +36,10 @@ from tenure._redis.connections.routing.cluster cimport is_routed_here, refuse_ro
 from tenure._redis.connections.routing.redirection cimport is_sent_on, may_send_on, send_request_on
 from tenure._redis.connections.routing.sentinel cimport awaits_election
 from tenure._redis.connections.state.types cimport (
-    HEARS_ALL, HEARS_BUT_NEXT, HEARS_BUT_THIS, OP_IS_READ, OP_IS_WRITE, SESSION_AUTH, SESSION_CANCEL, SESSION_CLIENT,
-    SESSION_DISCARD, SESSION_EXEC, SESSION_HELLO, SESSION_MULTI, SESSION_PING, SESSION_POLL, SESSION_QUEUE, SESSION_QUIT,
-    SESSION_RESET, SESSION_SENTINEL, SESSION_UNWATCH, SESSION_WATCH, TRACKING_CACHING, TRACKING_NOLOOP, Op,
+    FENCE_ASKED, FENCE_NONE, FENCE_PASSED, HEARS_ALL, HEARS_BUT_NEXT, HEARS_BUT_THIS, OP_IS_READ, OP_IS_WRITE, SESSION_AUTH,
+    SESSION_CANCEL, SESSION_CLIENT, SESSION_DISCARD, SESSION_EXEC, SESSION_HELLO, SESSION_MULTI, SESSION_PING, SESSION_POLL,
+    SESSION_QUEUE, SESSION_QUIT, SESSION_RESET, SESSION_SENTINEL, SESSION_UNWATCH, SESSION_WATCH, TRACKING_CACHING,
+    TRACKING_NOLOOP, Op,
 )
 from tenure._redis.connections.state.wording cimport error, is_word
 from tenure._redis.execute cimport check_request
@@ -45,10 +49,11 @@ from tenure._store.tree.node cimport Key
 from tenure._store.views.received cimport covers_key
 
 cdef enum Admission:
-    REQUEST_WAITS               # for its client's earlier commands, or for the end of a pause
+    REQUEST_WAITS               # for its client's earlier commands, for a fence, or for the end of a pause
     REQUEST_REJECTED
     REQUEST_QUEUED              # until EXEC
     REQUEST_BEGUN
+    REQUEST_GOES_ON             # to the next check
 
 
 cdef bint refuse_memory(ClientSide* s, Client* c) noexcept nogil:
@@ -108,16 +113,18 @@ cdef bint is_covered(const ClientSide* s, const Command* command, const Key* arg
 
 cdef bint execute_read_here(
         ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """Run the read under the lease or a grant. Returns False if neither covers it, so that it needs confirmation."""
+    """Run the read under the lease or a grant, or behind the fence of its client's sign-in. False: it needs confirmation."""
     cdef Reading reading
-    if not is_covered(s, command, arguments, count):
+    cdef bint is_fenced = c.sign_in.fence == FENCE_PASSED
+    if is_fenced or not is_covered(s, command, arguments, count):
         s.gauges.lease_misses.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
-        return False
+        if not is_fenced:
+            return False
     if may_cache(c, command):
         track_read(s, c, command, arguments, count)
     reading = read_here(s, c, command, c.database, arguments, count)
     if reading == READING_DONE:
-        count_up(&s.gauges.lease_hits, 1)
+        count_up(&s.gauges.lease_hits, not is_fenced)
         return True
     if reading == READING_ENDED:
         if command.flags & FLAG_READ:
@@ -128,7 +135,7 @@ cdef bint execute_read_here(
 
 cdef bint execute_session(
         ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """Run a session command. Returns False if it has to wait for this client's earlier commands, or for an election."""
+    """Run a session command. Returns False if it has to wait for this client's earlier commands, an election or a fence."""
     cdef int32_t session = command.session
     cdef bint waits
     if session == SESSION_MULTI or session == SESSION_EXEC or session == SESSION_DISCARD or session == SESSION_WATCH or (
@@ -141,7 +148,7 @@ cdef bint execute_session(
         return False
     if session == SESSION_QUEUE or session == SESSION_POLL or session == SESSION_CANCEL:
         return tagged_execute(s, c, command, arguments, count) or refuse_memory(s, c)
-    return session_execute(s, c, command, arguments, count) or refuse_memory(s, c)
+    return c.sign_in.fence != FENCE_ASKED if session_execute(s, c, command, arguments, count) else refuse_memory(s, c)
 
 
 cdef Admission reject(ClientSide* s, Client* c, const char* why) noexcept nogil:
@@ -158,15 +165,47 @@ cdef Admission reject_while_subscribed(ClientSide* s, Client* c, const Command* 
     return reject(s, c, text)
 
 
+cdef Admission route(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    """With several groups: refuse or redirect a request that is not for this member."""
+    cdef bint is_here = is_routed_here(s, c, command, arguments, count)
+    if is_here and not (may_send_on(s.front, c) and is_sent_on(s.front, c, command)):
+        return REQUEST_GOES_ON
+    if c.ops:
+        return REQUEST_WAITS
+    if not (send_request_on(s, c, command) if is_here else refuse_route(s, c, command, arguments, count)):
+        refuse_memory(s, c)
+    return REQUEST_REJECTED
+
+
+cdef Admission authenticate(
+        ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    """Require a sign-in that is confirmed, as far as the command needs one."""
+    cdef Admission admission
+    cdef Check check
+    if c.authenticated and not c.sign_in.is_confirmed and s.front.store.share.count:
+        # A member that sends its clients on cannot pass a fence. The redirection shows no more than CLUSTER does.
+        admission = route(s, c, command, arguments, count)
+        if admission != REQUEST_GOES_ON:
+            return admission
+    check = check_sign_in(s, c, command, arguments, count)
+    if check == CHECK_NO_MEMORY:
+        refuse_memory(s, c)
+    if check != CHECK_DONE:
+        return REQUEST_WAITS if check == CHECK_WAITS else REQUEST_REJECTED
+    if c.authenticated or command.session in (SESSION_AUTH, SESSION_HELLO, SESSION_QUIT):
+        return REQUEST_GOES_ON
+    break_transaction(c)
+    return reject(s, c, b"NOAUTH Authentication required.")
+
+
 cdef Admission admit(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
     """Checks a request, and queues or begins it. `command` is null if it is unknown."""
     cdef bint wrong = command == NULL or not arity_fits(command, count) or (
         command.run == NULL and not command.flags & FLAG_SESSION)
     cdef char refusal[256]
     cdef Command row
-    cdef bint may = c.authenticated or (command != NULL and (
-        command.session == SESSION_AUTH or command.session == SESSION_HELLO or command.session == SESSION_QUIT))
-    if c.blocked or c.transaction.finishing != NULL or ((wrong or not may) and c.ops):
+    cdef Admission admission
+    if c.blocked or c.transaction.finishing != NULL or (wrong and c.ops):
         return REQUEST_WAITS
     if wrong and command != NULL and command.session == SESSION_EXEC:
         discard_transaction(c)
@@ -178,23 +217,15 @@ cdef Admission admit(ClientSide* s, Client* c, const Command* command, const Key
             c.closing = resp_is(arguments[0].bytes, arguments[0].size, b"post") or resp_is(
                 arguments[0].bytes, arguments[0].size, b"host:")
         return REQUEST_REJECTED
-    if not may:
-        return reject(s, c, b"NOAUTH Authentication required.")
+    admission = authenticate(s, c, command, arguments, count) if may_need_check(c, command) else REQUEST_GOES_ON
+    if admission != REQUEST_GOES_ON:
+        return admission
     if c.user != NULL and is_forbidden(c, row_in(s.front.store.share, command, &row), arguments, count, refusal):
         break_transaction(c)
         return REQUEST_WAITS if c.ops else reject(s, c, refusal)
-    if s.front.store.share.count and not is_routed_here(s, c, command, arguments, count):
-        if c.ops:
-            return REQUEST_WAITS
-        if not refuse_route(s, c, command, arguments, count):
-            refuse_memory(s, c)
-        return REQUEST_REJECTED
-    if s.front.store.share.count and may_send_on(s.front, c) and is_sent_on(s.front, c, command):
-        if c.ops:
-            return REQUEST_WAITS
-        if not send_request_on(s, c, command):
-            refuse_memory(s, c)
-        return REQUEST_REJECTED
+    admission = route(s, c, command, arguments, count) if s.front.store.share.count else REQUEST_GOES_ON
+    if admission != REQUEST_GOES_ON:
+        return admission
     if c.protocol == 2 and c.subscriptions.size and not command.flags & FLAG_PUBSUB and command.session != SESSION_PING and (
             command.session != SESSION_QUIT and command.session != SESSION_RESET):
         return reject_while_subscribed(s, c, command)
@@ -236,6 +267,8 @@ cdef bint handle_request(ClientSide* s, Client* c, const Key* arguments, uint32_
     admission = admit(s, c, command, arguments, count)
     if admission == REQUEST_WAITS:
         return False
+    if c.sign_in.fence == FENCE_PASSED:
+        c.sign_in.fence = FENCE_NONE
     if admission == REQUEST_BEGUN:
         count_command(s, command, COUNT_CALLS, 1)
         s.turn[s.turn_count] = command

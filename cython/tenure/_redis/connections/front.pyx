@@ -27,8 +27,8 @@ from tenure._net.tcp cimport tcp_resolve
 from tenure._net.tls cimport TlsContext, tls_context_release, tls_context_retain, tls_new
 from tenure._raft.state cimport Raft
 from tenure._redis.connections.clients cimport (
-    client_new, set_option, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new, side_on_event,
-    side_serve, side_tick, side_wants_ticks, token_of, watch,
+    client_new, notice_redirection, set_option, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new,
+    side_on_event, side_serve, side_tick, side_wants_ticks, token_of, watch,
 )
 from tenure._redis.connections.diagnostics.monitor_lines cimport monitors_free, monitors_new
 from tenure._redis.connections.diagnostics.slow_commands cimport slow_commands_free, slow_commands_new
@@ -38,7 +38,7 @@ from tenure._redis.connections.pushes.subscriptions cimport front_listen, hear, 
 from tenure._redis.connections.requests.ops cimport (
     ops_end, ops_release, ops_submit, ops_tick, ops_turn_away, ops_waiting, ops_wake_polls,
 )
-from tenure._redis.connections.routing.redirection cimport publish_standing, sends_on
+from tenure._redis.connections.routing.redirection cimport publish_standing
 from tenure._redis.connections.state.addresses cimport (
     MemberAddress, addresses_equal, addresses_in, addresses_leader, addresses_new, book_data, book_greet, book_release,
     is_connected,
@@ -384,7 +384,9 @@ cdef void front_tick(void* self, int64_t monotonic_ns) noexcept nogil:
     if not f.accepting and f.listen_fd >= 0:
         f.accepting = watch(f.epoll_fd, EPOLL_CTL_MOD, f.listen_fd, token_of(f, 0, LISTENER_SLOT), EPOLLIN)
     side_tick(f.sides[0])
-    if f.store.share.count and sends_on(f):
+    if notice_redirection(f.sides[0]):
+        threads_wake(f)
+    if f.sides[0].sends_on:
         ops_turn_away(f)
     ops_tick(f, monotonic_ns)
 
@@ -398,6 +400,8 @@ cdef int64_t front_due_ns(const void* self) noexcept nogil:
         due_ns = f.sides[0].beat_ns
     if f.polls != NULL:
         due_ns = min(due_ns, f.polls_due_ns)
+    if f.brief.oldest != NULL:
+        due_ns = min(due_ns, f.brief.oldest.deadline_ns)
     return due_ns if f.timed.oldest == NULL else min(due_ns, f.timed.oldest.deadline_ns)
 
 

@@ -40,8 +40,8 @@ from tenure._core.wakeup cimport (
 )
 from tenure._net.socket cimport ENOMEM
 from tenure._redis.connections.clients cimport (
-    client_drop, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new, side_on_event, side_serve,
-    side_tick, side_wants_ticks, watch,
+    client_drop, notice_redirection, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new,
+    side_on_event, side_serve, side_tick, side_wants_ticks, watch,
 )
 from tenure._redis.connections.local.authentication cimport notice_users
 from tenure._redis.connections.local.client_commands cimport visit_side
@@ -136,7 +136,7 @@ cdef int side_sleep_ms(ClientSide* s) noexcept nogil:
     # relaxed: as above
     if s.thread.addresses.load(memory_order_relaxed) != NULL or directory_has_mail(s.front.directory, s.number):
         return 0
-    if notice_users(s):         # the loop does not wake a thread that was busy when the users changed
+    if notice_users(s) or notice_redirection(s):        # the loop does not wake a thread that was busy when these changed
         return 0
     if s.outbox.first != NULL:
         return RETRY_MS
@@ -177,6 +177,7 @@ cdef bint side_pass(ClientSide* s, bint more) noexcept nogil:
     if s.outbox.first != NULL:
         send_outbox(s)                                    # confirmed reads that met an expired key and go to the leader
     side_tick(s)
+    notice_redirection(s)
     # relaxed, both: statistics
     s.gauges.passes.fetch_add(1, memory_order_relaxed)
     s.gauges.busy_ns.fetch_add(clock_monotonic_ns() - s.pass_ns, memory_order_relaxed)

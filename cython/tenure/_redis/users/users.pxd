@@ -56,6 +56,8 @@ cdef bint next_word(Key* line, Key* word) noexcept nogil
 cdef Key name_in(Key line) noexcept nogil
 # Returns the user's line, or an empty key if there is no such user.
 cdef Key line_of(Key text, Key name) noexcept nogil
+# Whether the line's user may do everything. It allocates nothing, unlike `user_read`.
+cdef bint line_is_free(Key line) noexcept nogil
 
 # Parses a line into `user`, which must be zeroed or previously read. Returns False if memory runs out; `user` must still be
 # released then.

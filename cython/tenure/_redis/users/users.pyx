@@ -67,6 +67,11 @@ cdef Key line_of(Key text, Key name) noexcept nogil:
     return key_from(b"")
 
 
+cdef bint line_is_free(Key line) noexcept nogil:
+    cdef Key end = key_from(b" ~* &* +@all")       # the rules come last, so this is the only one
+    return line.size > end.size and memcmp(line.bytes + line.size - end.size, end.bytes, end.size) == 0
+
+
 # ------------------------------------------------------------------------------------------------------------- reading
 
 cdef UserRule rule_of(Key word) noexcept nogil:

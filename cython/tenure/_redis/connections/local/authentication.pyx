@@ -5,10 +5,13 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcmp, memset, strncmp
 
 from tenure._core.applied_index cimport applied_load
+from tenure._core.clock cimport clock_now_ns
+from tenure._core.fence cimport cover_here, is_whole
+from tenure._core.vec cimport Vec
 from tenure._redis.commands.pubsub cimport TO_KEY, TO_PATTERN
 from tenure._redis.connections.local.client_commands cimport end_client
 from tenure._redis.connections.requests.replies cimport op_abandon
-from tenure._redis.connections.state.types cimport Front, Subscription
+from tenure._redis.connections.state.types cimport FENCE_PASSED, Front, SignIn, Subscription
 from tenure._redis.users.users cimport User, line_of, user_has_password, user_may_hear, user_read, user_release, users_in
 from tenure._store.tree.node cimport Root
 from tenure._store.tree.versions cimport versions_pin, versions_unpin
@@ -72,7 +75,8 @@ cdef bint become(Client* c, User* u) noexcept nogil:
     return True
 
 
-cdef bint recognise(ClientSide* s, Client* c, Key name, Key password) noexcept nogil:
+cdef bint enter(ClientSide* s, Client* c, Key name, Key password) noexcept nogil:
+    """Make `name` the client's user, if this member's users accept the password."""
     cdef User u
     memset(&u, 0, sizeof(u))
     if find_user(s, name, &u):
@@ -98,14 +102,71 @@ cdef bint default_needs_password(ClientSide* s) noexcept nogil:
     return needs
 
 
-cdef void greet(ClientSide* s, Client* c) noexcept nogil:
-    cdef Key nothing
-    nothing.bytes = NULL
-    nothing.size = 0
+cdef bint enter_without_password(ClientSide* s, Client* c) noexcept nogil:
+    return not default_needs_password(s) and enter(s, c, DEFAULT, Key(NULL, 0))
+
+
+cdef bint users_are_current(const ClientSide* s, const Client* c) noexcept nogil:
+    return c.sign_in.fence == FENCE_PASSED or is_whole(
+        cover_here(s.front.member.lease, s.front.member.grant, s.front.member.applied))
+
+
+cdef void note_sign_in(SignIn* sign_in, bint is_confirmed) noexcept nogil:
+    sign_in.is_confirmed = is_confirmed
+    sign_in.made_ns = 0 if is_confirmed else clock_now_ns()
+    sign_in.has_password = False
+    sign_in.credentials.release()
+
+
+cdef void sign_out(Client* c) noexcept nogil:
     forget_user(c)
-    c.authenticated = False
-    if not default_needs_password(s):
-        recognise(s, c, DEFAULT, nothing)
+    c.authenticated = c.sign_in.is_confirmed = c.sign_in.has_password = False
+    c.sign_in.credentials.release()
+
+
+cdef void greet(ClientSide* s, Client* c) noexcept nogil:
+    cdef bint is_current = users_are_current(s, c)
+    sign_out(c)
+    if enter_without_password(s, c):
+        note_sign_in(&c.sign_in, is_current)
+
+
+cdef inline bint receives_pushes(const Client* c) noexcept nogil:
+    return c.subscriptions.size or c.monitoring or c.tracking.flags or c.tagged.size
+
+
+cdef bint recognise(ClientSide* s, Client* c, Key name, Key password, bint is_current) noexcept nogil:
+    cdef Vec[char] credentials
+    memset(&credentials, 0, sizeof(credentials))
+    if not (
+            (is_current or (
+                not receives_pushes(c) and credentials.append(name.bytes, name.size)
+                and credentials.append(password.bytes, password.size)))
+            and enter(s, c, name, password)):
+        credentials.release()
+        return False
+    note_sign_in(&c.sign_in, is_current)
+    c.sign_in.has_password = not is_current
+    c.sign_in.name_size = name.size
+    c.sign_in.credentials = credentials
+    return True
+
+
+cdef void sign_in_again(ClientSide* s, Client* c) noexcept nogil:
+    cdef const Vec[char]* kept = &c.sign_in.credentials
+    cdef uint32_t name_size = c.sign_in.name_size
+    cdef bint is_accepted
+    if c.sign_in.has_password:
+        is_accepted = enter(s, c, Key(kept.data, name_size), Key(kept.data + name_size, <uint32_t>kept.size - name_size))
+    else:
+        is_accepted = enter_without_password(s, c)
+    if is_accepted:
+        note_sign_in(&c.sign_in, True)
+    else:
+        # The credentials stay. A client that has named a user must not go on as `default`, and a pooled connection works
+        # again if its password does.
+        forget_user(c)
+        c.authenticated = False
 
 
 cdef bint may_listen_on(const Client* c) noexcept nogil:

@@ -15,12 +15,15 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
 from tenure._redis.connections.diagnostics.monitors cimport stop_monitoring
-from tenure._redis.connections.local.authentication cimport default_needs_password, greet, recognise
+from tenure._redis.connections.local.authentication cimport (
+    default_needs_password, greet, recognise, sign_in_again, users_are_current,
+)
 from tenure._redis.connections.local.client_commands cimport client, set_name
 from tenure._redis.connections.local.command_docs cimport command_about_commands
 from tenure._redis.connections.local.config_commands cimport config
 from tenure._redis.connections.local.info cimport info, redis_mode, server_version
 from tenure._redis.connections.local.operator_commands cimport operate
+from tenure._redis.connections.local.sign_ins cimport refuse_sign_in
 from tenure._redis.connections.pushes.subscriptions cimport pubsub, subscribe, unsubscribe, unsubscribe_all
 from tenure._redis.connections.pushes.tracking cimport stop_tracking
 from tenure._redis.connections.routing.cluster cimport cluster, confirm_group, put_store_fields
@@ -35,18 +38,21 @@ from tenure._redis.connections.state.wording cimport bulk_text, error, is_word, 
 from tenure._redis.table cimport declare_session
 from tenure._store.tree.node cimport OWN_DATABASE
 
+cdef const char* WRONG_PASSWORD = b"WRONGPASS invalid username-password pair or user is disabled."
+
 
 # ------------------------------------------------------------------------------------------------- the client's identity
 
 cdef bint auth(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef bint is_current = users_are_current(s, c)
     if count > 3:
         return error(&c.output, b"ERR syntax error")
     if count == 2 and not default_needs_password(s):
-        return error(
-            &c.output, b"ERR AUTH <password> called without any password configured for the default user. "
+        return refuse_sign_in(
+            s, c, is_current, b"ERR AUTH <password> called without any password configured for the default user. "
             b"Are you sure your configuration is correct?")
-    if not recognise(s, c, text_key(b"default") if count == 2 else arguments[1], arguments[count - 1]):
-        return error(&c.output, b"WRONGPASS invalid username-password pair or user is disabled.")
+    if not recognise(s, c, text_key(b"default") if count == 2 else arguments[1], arguments[count - 1], is_current):
+        return refuse_sign_in(s, c, is_current, WRONG_PASSWORD)
     c.knows_group = False
     return emit_simple(&c.output, b"OK")
 
@@ -57,7 +63,7 @@ cdef bint hello(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
     cdef const Key* user = NULL
     cdef const Key* name = NULL
     cdef const Key* group = NULL
-    cdef bint has_groups = s.front.store.share.count != 0
+    cdef bint has_groups = s.front.store.share.count != 0, is_current = users_are_current(s, c)
     cdef uint32_t i = 2
     if count >= 2:
         if not resp_integer(arguments[1].bytes, arguments[1].size, &version):
@@ -76,14 +82,18 @@ cdef bint hello(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
             i += 2
         else:
             return syntax_in_hello(out, &arguments[i])
-    if user != NULL and not recognise(s, c, user[0], user[1]):
-        return error(out, b"WRONGPASS invalid username-password pair or user is disabled.")
+    if user != NULL and not recognise(s, c, user[0], user[1], is_current):
+        return refuse_sign_in(s, c, is_current, WRONG_PASSWORD)
+    if not c.authenticated and is_current:
+        sign_in_again(s, c)
     if not c.authenticated:
-        return error(
-            out, b"NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH "
-            b"<user> <pass> option can be used to authenticate the client and select the RESP protocol version at the "
-            b"same time")
-    c.knows_group = c.knows_group and user == NULL
+        return refuse_sign_in(
+            s, c, is_current, b"NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO "
+            b"<proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol "
+            b"version at the same time")
+    c.knows_group = c.knows_group and user == NULL and group == NULL
+    if group != NULL and c.user != NULL and not c.user.free:
+        return refuse_sign_in(s, c, is_current, b"NOPERM GROUP is for users who may run every command on every key")
     if group != NULL and not confirm_group(s, c, group):
         return False
     if group != NULL and not c.knows_group:

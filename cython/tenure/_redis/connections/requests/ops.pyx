@@ -39,6 +39,10 @@ from tenure._redis.connections.state.types cimport (
 )
 from tenure._redis.repetition cimport repetition_envelope, repetition_flags
 
+cdef enum:
+    # A brief op has this part of the time limit: a second by default. Clients give a sign-in less time than a command.
+    BRIEF_DIVISOR = 5
+
 
 # --------------------------------------------------------------------------------------------------------------- ops
 
@@ -90,14 +94,16 @@ cdef void to_thread(Front* f, uint32_t number, Op* op) noexcept nogil:
 
 
 cdef inline OpList* list_of(const Op* op) noexcept nogil:
-    return &op.side.front.blocked if op.blocks else &op.side.front.timed
+    if op.blocks:
+        return &op.side.front.blocked
+    return &op.side.front.brief if op.is_brief else &op.side.front.timed
 
 
 cdef void op_link(Front* f, Op* op) noexcept nogil:
     """Append the op to its list. The list stays sorted, because a new op has the latest deadline, or none."""
     cdef OpList* ops = list_of(op)
     f.gauges.blocked.fetch_add(op.blocks, memory_order_relaxed)     # relaxed: statistics
-    op.deadline_ns = f.pass_ns + f.config.time_limit_ns
+    op.deadline_ns = f.pass_ns + (f.config.time_limit_ns // BRIEF_DIVISOR if op.is_brief else f.config.time_limit_ns)
     op.newer = NULL
     op.older = ops.newest
     if ops.newest == NULL:
@@ -185,6 +191,7 @@ cdef void ops_end(Front* f) noexcept nogil:
     ops_submit(f)
     ops_give_up(f)
     settle_all(&f.timed)
+    settle_all(&f.brief)
     settle_all(&f.blocked)
 
 
@@ -398,12 +405,15 @@ cdef void ops_submit(Front* f) noexcept nogil:
     ask_read_index(f)
 
 
+cdef void settle_late(Front* f, OpList* ops, int64_t monotonic_ns) noexcept nogil:
+    while ops.oldest != NULL and ops.oldest.deadline_ns <= monotonic_ns:
+        op_settle(ops.oldest, code_when_late(f, ops.oldest))
+
+
 cdef void ops_tick(Front* f, int64_t monotonic_ns) noexcept nogil:
-    cdef Op* op
     cdef ReadBatch* again = f.reads_again
-    while f.timed.oldest != NULL and f.timed.oldest.deadline_ns <= monotonic_ns:
-        op = f.timed.oldest
-        op_settle(op, code_when_late(f, op))
+    settle_late(f, &f.timed, monotonic_ns)
+    settle_late(f, &f.brief, monotonic_ns)
     if again != NULL and batch_of_pass(f) != NULL:
         f.reads_again = NULL
         batch_join(f.reads, again)

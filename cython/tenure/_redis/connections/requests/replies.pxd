@@ -22,6 +22,8 @@ cdef void op_write(Op* op, Blob* request, uint64_t reply_bytes) noexcept nogil
 cdef bint begin_atomic_write(ClientSide* s, Client* client, const Key* words, uint32_t count) noexcept nogil
 # Copies the request. The read runs when its turn comes and a quorum has confirmed it.
 cdef void op_read(Op* op, const Key* arguments, uint32_t count) noexcept nogil
+# Asks for a ReadIndex, whose result appears in the client's `SignIn.fence`. For a client without ops. False without memory.
+cdef bint op_fence(ClientSide* s, Client* client, bint is_brief) noexcept nogil
 # Starts a fan-out to the clients of all threads. Without I/O threads, the caller visits the clients itself. False without
 # memory.
 cdef bint op_fanout(Op* op, const Key* filters, uint32_t count) noexcept nogil
@@ -35,3 +37,5 @@ cdef bint ops_drainable(const ClientSide* s, const Client* client) noexcept nogi
 cdef void ops_forget(Client* client) noexcept nogil
 # Appends the reply that an answered op came back with. Not for a read that has yet to be run.
 cdef bint append_reply(Op* op, Vec[char]* out, int32_t protocol) noexcept nogil
+# Appends the error reply for a Code or an Outcome.
+cdef bint reply_code(Vec[char]* out, int32_t code) noexcept nogil

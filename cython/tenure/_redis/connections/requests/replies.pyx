@@ -31,8 +31,8 @@ from tenure._redis.connections.requests.reading cimport READING_DONE, READING_ME
 from tenure._redis.connections.requests.rights cimport is_forbidden
 from tenure._redis.connections.routing.redirection cimport send_op_on
 from tenure._redis.connections.state.types cimport (
-    FANOUT_KILL, FANOUT_LIST, FOLLOWS_DOUBT, HEARS_ALL, OP_IS_READ, OP_IS_WRITE, OP_LISTED, OP_REFUSED, OP_SENT_ON,
-    UNBLOCK_ERROR, Front, Transaction, chain_add, note_abandoned,
+    FANOUT_KILL, FANOUT_LIST, FENCE_ASKED, FENCE_FAILED, FENCE_PASSED, FOLLOWS_DOUBT, HEARS_ALL, OP_IS_READ, OP_IS_WRITE,
+    OP_LISTED, OP_REFUSED, OP_SENT_ON, UNBLOCK_ERROR, Front, Transaction, chain_add, note_abandoned,
 )
 from tenure._redis.connections.state.wording cimport error
 from tenure._redis.request cimport request_new
@@ -132,6 +132,17 @@ cdef void op_read(Op* op, const Key* arguments, uint32_t count) noexcept nogil:
         op.answered = True
 
 
+cdef bint op_fence(ClientSide* s, Client* client, bint is_brief) noexcept nogil:
+    cdef Op* op = op_new(s, client, OP_IS_READ, NULL)
+    if op == NULL:
+        return False
+    op.is_fence = True
+    op.is_brief = is_brief
+    client.sign_in.fence = FENCE_ASKED
+    hand_over(op)
+    return True
+
+
 cdef bint op_fanout(Op* op, const Key* filters, uint32_t count) noexcept nogil:
     if not copy_request(op, filters, count):
         return False
@@ -196,7 +207,7 @@ cdef bint append_reply(Op* op, Vec[char]* out, int32_t protocol) noexcept nogil:
         return emit_raw(out, op.value.bytes(), op.value.size)
     if op.code == OP_SENT_ON:
         return send_op_on(op)
-    return reply_code(out, op)
+    return reply_code(out, op.code)
 
 
 cdef bint run_read(ClientSide* s, Client* client, Op* op, bint* away) noexcept nogil:
@@ -217,8 +228,7 @@ cdef bint run_read(ClientSide* s, Client* client, Op* op, bint* away) noexcept n
     if reading == READING_MEMORY:
         return False
     if s.ending:
-        op.code = OUTCOME_CLOSED
-        return reply_code(&client.output, op)
+        return reply_code(&client.output, OUTCOME_CLOSED)
     op.payload = request_for_leader(s, client, op.command, op.database, arguments, op.arguments)
     if op.payload == NULL:
         return False
@@ -232,8 +242,7 @@ cdef bint run_read(ClientSide* s, Client* client, Op* op, bint* away) noexcept n
     return True
 
 
-cdef bint reply_code(Vec[char]* out, const Op* op) noexcept nogil:
-    cdef int32_t code = op.code
+cdef bint reply_code(Vec[char]* out, int32_t code) noexcept nogil:
     if code == OUTCOME_UNKNOWN:
         return error(
             out, b"UNKNOWN the outcome of this command is not known: it may have been executed, it may still be, or never")
@@ -296,7 +305,11 @@ cdef bint ops_drain(ClientSide* s, Client* client) noexcept nogil:
         if op.code == OUTCOME_UNKNOWN:
             s.gauges.unknown_outcomes.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
             client.redirection |= FOLLOWS_DOUBT
-        if op.kind == OP_IS_READ and op.code == OUTCOME_OK:
+        if op.is_fence:
+            client.sign_in.fence = FENCE_PASSED if op.code == OUTCOME_OK else FENCE_FAILED
+            client.sign_in.is_cancellable = False
+            client.sign_in.failure = <int32_t>ERR_NO_LEADER if op.code == OP_SENT_ON else op.code
+        elif op.kind == OP_IS_READ and op.code == OUTCOME_OK:
             enough = run_read(s, client, op, &away)
             if away:
                 continue                                  # it may come back at once, with an error

@@ -1,5 +1,6 @@
-"""Checks a client's ACL permissions. A restricted user's requests go to the leader as `tenure.as USER COMMAND...`, and
-are checked again there (_redis/request.pyx).
+"""Checks a client's ACL permissions. A stored user's requests go to the leader as `tenure.as USER COMMAND...`, and
+are checked again there (_redis/request.pyx). A `default` that the group does not store travels without a name, since leaders
+of earlier releases would refuse it.
 """
 
 from libc.stdint cimport uint32_t
@@ -12,7 +13,7 @@ from tenure._redis.connections.state.types cimport (
     SESSION_RESET,
 )
 from tenure._redis.request cimport put_command_part, request_new
-from tenure._redis.users.users cimport ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, tell_refusal, user_may
+from tenure._redis.users.users cimport ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, User, tell_refusal, user_may
 
 cdef enum:
     WORD_BYTES = 64
@@ -50,27 +51,22 @@ cdef bint is_forbidden(
 
 
 cdef Key user_of(const Client* c) noexcept nogil:
-    cdef Key no_user
-    if c.user != NULL and not c.user.free:
-        return c.user.name
-    no_user.bytes = NULL
-    no_user.size = 0
-    return no_user
+    return c.user.name if c.user != NULL and not c.user.free else Key(NULL, 0)
 
 
-cdef const Key* with_user(Key user, const Key* arguments, uint32_t* count) noexcept nogil:
+cdef const Key* with_user(const User* user, const Key* arguments, uint32_t* count) noexcept nogil:
     """Prefix the arguments with `tenure.as USER`, in a new array that the caller frees; null without memory.
 
-    For an unrestricted user, returns `arguments` itself.
+    Without a stored user, returns `arguments` itself.
     """
     cdef Key* words
-    if user.size == 0:
+    if user == NULL:
         return arguments
     words = <Key*>malloc((count[0] + 2) * sizeof(Key))
     if words != NULL:
         words[0].bytes = b"tenure.as"
         words[0].size = 9
-        words[1] = user
+        words[1] = user.name
         memcpy(words + 2, arguments, count[0] * sizeof(Key))
         count[0] += 2
     return words
@@ -78,7 +74,7 @@ cdef const Key* with_user(Key user, const Key* arguments, uint32_t* count) noexc
 
 cdef Blob* request_of(
         const Client* c, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef const Key* words = with_user(user_of(c), arguments, &count)
+    cdef const Key* words = with_user(c.user, arguments, &count)
     cdef Blob* request = request_new(c.protocol, database, words, count) if words != NULL else NULL
     if words != arguments:
         free(<void*>words)
@@ -87,7 +83,7 @@ cdef Blob* request_of(
 
 cdef bint put_part_of(
         Vec[char]* parts, const Client* c, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef const Key* words = with_user(user_of(c), arguments, &count)
+    cdef const Key* words = with_user(c.user, arguments, &count)
     cdef bint enough = words != NULL and put_command_part(parts, database, words, count)
     if words != arguments:
         free(<void*>words)

@@ -166,9 +166,6 @@ cdef bint cluster(ClientSide* s, Client* c, const Command* command, const Key* a
 cdef bint confirm_group(ClientSide* s, Client* c, const Key* numbers) noexcept nogil:
     cdef Share share = s.front.store.share
     cdef int64_t group = 0, count = 0
-    c.knows_group = False
-    if c.user != NULL and not c.user.free:
-        return error(&c.output, b"NOPERM GROUP is for users who may run every command on every key")
     c.knows_group = (
         resp_integer(numbers[0].bytes, numbers[0].size, &group) and resp_integer(numbers[1].bytes, numbers[1].size, &count)
         and group == share.group and count == share.count)

@@ -69,6 +69,13 @@ cdef enum RedirectionFlags:
     WAS_REDIRECTED = 1 << 1         # the client has got MOVED for a key of this group
     CLOSES_WHEN_IDLE = 1 << 2
 
+cdef enum FenceState:
+    # The ReadIndex that a request needs before this member's users can be trusted (sign_ins.pxd).
+    FENCE_NONE = 0
+    FENCE_ASKED = 1
+    FENCE_PASSED = 2                # it began after the request that waits, and counts for that request only
+    FENCE_FAILED = 3                # it counts until the client's input is used up
+
 cdef enum Fanout:
     FANOUT_LIST = 0
     FANOUT_KILL = 1                 # `how` 1: the old form of CLIENT KILL, by address
@@ -109,6 +116,8 @@ cdef struct Op:
     bint unheard                    # its client wants no reply
     bint is_watch                   # its answer holds the versions that the next EXEC checks
     bint configures                 # an EXEC with CONFIG SET
+    bint is_fence                   # of OP_IS_READ: it has no command and no reply, and only sets `SignIn.fence`
+    bint is_brief                   # such a fence with a shorter time limit
     bint blocks                     # it may block without a deadline, and its client's later commands wait
     uint32_t abandoned              # nonzero: it was cancelled; the client side sets this while the op side has the op
     uint32_t seat                   # its client's slot, which identifies the requests of one connection
@@ -218,6 +227,18 @@ cdef struct Tracking:
     Vec[char] batch                 # the keys of the next invalidation, as RESP
     uint64_t batch_count
 
+cdef struct SignIn:
+    # See sign_ins.pxd.
+    bint is_confirmed               # the client is authenticated, and current users have accepted it
+    uint8_t fence                   # FenceState
+    bint is_cancellable             # the request that waits for the fence is dropped if the client shuts its side down
+    int32_t failure                 # with FENCE_FAILED: the Code or Outcome
+    # Until it is confirmed:
+    int64_t made_ns                 # on the lease clock
+    bint has_password               # False: the client has sent no AUTH
+    uint32_t name_size
+    Vec[char] credentials           # the user's name, then the password
+
 cdef struct Client:
     int fd                          # -1: closed
     Tls* tls                        # null: in the clear
@@ -240,6 +261,7 @@ cdef struct Client:
     bint has_tagged_answers
     int32_t protocol                # 2 or 3
     bint authenticated
+    SignIn sign_in
     bint knows_group                # it has named this member's group in HELLO (cluster.pxd)
     uint8_t redirection             # RedirectionFlags
     int32_t key_slot                # with several groups: the slot that MOVED names for the latest request; negative: none
@@ -412,6 +434,7 @@ cdef struct ClientSide:
     size_t tagged_count             # waits of all its clients
     int64_t beat_ns                 # when the clients with tagged waits get their next beat
     bint has_paused                 # some clients are paused, and a tick resumes them
+    bint sends_on                   # with several groups: what `sends_on` (redirection.pxd) returned last
     Client* dead
     Vec[Client*] ready              # have something to do this pass
     Vec[Client*] dirty              # have something to send
@@ -492,6 +515,7 @@ cdef struct Front:
     int64_t pass_ns                 # CLOCK_MONOTONIC of the pass
     int64_t leaderless_ns           # with several groups: since when no leader is within reach; 0: one is
     OpList timed                    # without an outcome, by deadline
+    OpList brief                    # the same for the ops with `is_brief`
     OpList blocked                  # blocking ops, which have no deadline, in order of arrival
     uint32_t abandoned              # how many clients of I/O threads disconnected while blocked (`note_abandoned`)
     uint32_t abandoned_seen

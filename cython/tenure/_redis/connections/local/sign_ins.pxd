@@ -1,0 +1,36 @@
+"""Holds a client's commands back until its sign-in is confirmed. Runs on the thread that serves the client.
+
+This member's users may be old: it may have just started, or be cut off. So a sign-in, with a password or without, is
+*provisional* until the member has passed a read fence that began after it, and has checked it again. A refusal needs such a
+fence, too. Each of these is one:
+
+    the lease or a grant                  costs nothing
+    `fresh_ns` later than the sign-in     costs nothing, and comes with the heartbeats; it only confirms
+    a ReadIndex                           the request waits for it, and is offered again
+
+A provisional client may set up its connection and ask about the member. If the ReadIndex fails, the client stays provisional.
+All commands that it has sent by then fail together, so a pipeline does not wait for one time limit after the other.
+"""
+
+from libc.stdint cimport uint32_t
+
+from tenure._redis.call cimport FLAG_ADMIN, Command
+from tenure._redis.connections.state.types cimport Client, ClientSide
+from tenure._store.tree.node cimport Key
+
+cdef enum Check:
+    CHECK_DONE = 0              # `Client.authenticated` and `Client.user` decide
+    CHECK_WAITS = 1
+    CHECK_FAILED = 2            # the error is in the client's output
+    CHECK_NO_MEMORY = 3
+
+cdef inline bint may_need_check(const Client* c, const Command* command) noexcept nogil:
+    """A quick test that precedes `check_sign_in`."""
+    return not c.sign_in.is_confirmed or command.flags & FLAG_ADMIN or c.transaction.configures
+
+cdef Check check_sign_in(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil
+# Refuses AUTH or HELLO with the error `why`, if the users were current. Otherwise the request waits briefly, as `SignIn.fence`
+# shows, or gets LOADING. False without memory.
+cdef bint refuse_sign_in(ClientSide* s, Client* c, bint is_current, const char* why) noexcept nogil
+# Call for a client whose fence has failed, after its replies were appended.
+cdef void review_failed_fence(Client* c) noexcept nogil

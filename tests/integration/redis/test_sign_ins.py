@@ -1,0 +1,337 @@
+"""A sign-in counts only against the group's current users: at a member that is cut off, has restarted or is new."""
+
+from __future__ import annotations
+
+import select
+
+import pytest
+from tests.harness.timing import NO_ELECTIONS
+from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.wire import Error, Status, Wire, encode
+
+import tenure
+from tenure._api.codec import locks
+from tenure.errors import Timeout, Unauthorized
+
+from .cluster import cluster
+
+OK = Status(b"OK")
+EVERYTHING = "~* &* +@all"
+SHORT_LIMIT = {"redis_time_limit_ns": 300_000_000}
+NOT_EXECUTED = (b"TRYAGAIN", b"CLUSTERDOWN")
+
+
+def code(reply):
+    return reply.split()[0] if isinstance(reply, Error) else reply
+
+
+def codes(wire, commands):
+    return [code(reply) for reply in wire.run(commands)]
+
+
+class Scene:
+    """Three members with the user `shop`. The follower can be cut off, while an operator works at the leader."""
+
+    def __init__(self, members, operator):
+        self.members, self.operator = members, operator
+        self.leader, self.follower = members.leader(), members.follower()
+        self.change(f"ACL SETUSER shop on >old {EVERYTHING}")
+        self.change("SET price 1")
+        members.local.converge()
+
+    def change(self, command):
+        """With a short time limit, a stall may fail it. Repeating it does no harm."""
+        wait_until(lambda: not isinstance(self.operator.run(command)[0], Error), command)
+
+    def cut(self):
+        self.members.network.cut(*self.members.links_of(self.follower))
+
+    def heal(self):
+        self.members.network.heal()
+
+    def wire(self):
+        return Wire(self.follower.port)
+
+    def await_fence(self, wire):
+        """Wait until the client's request waits for its fence."""
+        address = b"addr=127.0.0.1:%d " % wire.socket.getsockname()[1]
+        wait_until(lambda: any(address in line and b"pending=1" in line for line in self.clients()))
+
+    def clients(self):
+        return self.observer.call("CLIENT", "LIST").splitlines()
+
+
+def scene_of(tmp_path, network, io_threads, **options):
+    with (
+        cluster(tmp_path, 3, NO_ELECTIONS, network=network, redis_io_threads=io_threads, **options) as members,
+        Wire(members.leader().port) as operator,
+    ):
+        made = Scene(members, operator)
+        with made.wire() as made.observer:
+            wait_until(lambda: made.observer.call("EXISTS", "price") == 1)
+            yield made
+        network.heal()
+
+
+@pytest.fixture
+def scene(tmp_path, network, io_threads):
+    yield from scene_of(tmp_path, network, io_threads)
+
+
+@pytest.fixture
+def impatient(tmp_path, network, io_threads):
+    """The time limit of a command runs out."""
+    yield from scene_of(tmp_path, network, io_threads, **SHORT_LIMIT)
+
+
+COMMANDS = [
+    "GET price",
+    "SET price 0",
+    'EVAL \'return redis.call("SET", "price", 0)\' 0',
+    "BLPOP jobs 0",
+    "MULTI",
+    "WATCH price",
+    "SUBSCRIBE news",
+    "PUBLISH news x",
+    "MONITOR",
+    "CLIENT LIST",
+    "CLIENT TRACKING ON BCAST",
+    "CONFIG GET maxmemory",
+    "ACL LIST",
+    "ACL SETUSER shop >old",
+    "TENURE.LOCKS",
+]
+
+
+@pytest.mark.parametrize("sign_in", ["AUTH shop old", "HELLO 3 AUTH shop old", "AUTH default any", "PING", "RESET"])
+def test_a_revoked_sign_in_runs_no_command(scene, sign_in):
+    scene.cut()
+    scene.change("ACL SETUSER shop resetpass >new")
+    scene.change("ACL SETUSER default >secret")
+    wires = [scene.wire() for _ in COMMANDS]
+    for wire, command in zip(wires, COMMANDS, strict=True):
+        assert not isinstance(wire.run(sign_in)[0], Error)
+        wire.pipeline(command)
+    scene.heal()
+    assert [code(wire.reply()) for wire in wires] == [b"NOAUTH"] * len(COMMANDS)
+    assert codes(wires[0], "INFO; AUTH shop old; AUTH shop new; GET price") == [b"NOAUTH", b"WRONGPASS", OK, b"1"]
+    for wire in wires:
+        wire.close()
+
+
+def test_a_client_that_only_asks_about_the_member_is_signed_out_too(scene):
+    scene.cut()
+    scene.change("ACL SETUSER shop resetpass >new")
+    with scene.wire() as wire:
+        assert codes(wire, "AUTH shop old; PING") == [OK, Status(b"PONG")]
+        scene.heal()
+        wait_until(lambda: code(wire.call("PING")) == b"NOAUTH")
+        assert codes(wire, "ACL WHOAMI") == [b"NOAUTH"], "it does not go on as default"
+        scene.change("ACL SETUSER shop >old")
+        assert wire.call("ACL", "WHOAMI") == b"shop"
+
+
+@pytest.mark.parametrize(
+    ("change", "sign_in", "user"),
+    [
+        ("ACL SETUSER shop >new", "AUTH shop new", b"shop"),
+        (f"ACL SETUSER other on >new {EVERYTHING}", "HELLO 2 AUTH other new", b"other"),
+        ("ACL SETUSER default >new", "AUTH new", b"default"),
+    ],
+)
+def test_a_sign_in_that_the_member_does_not_know_yet_waits(scene, change, sign_in, user):
+    scene.cut()
+    scene.change(change)
+    with scene.wire() as wire:
+        wire.pipeline(f"{sign_in}; ACL WHOAMI")
+        scene.await_fence(wire)
+        scene.heal()
+        assert not isinstance(wire.reply(), Error)
+        assert wire.reply() == user
+
+
+def test_old_rules_refuse_no_first_command(scene):
+    scene.change("ACL SETUSER shop -get")
+    scene.members.local.converge()
+    scene.cut()
+    scene.change("ACL SETUSER shop +get")
+    with scene.wire() as wire:
+        wire.pipeline("AUTH shop old; GET price")
+        scene.await_fence(wire)
+        scene.heal()
+        assert [wire.reply(), wire.reply()] == [OK, b"1"]
+
+
+def test_in_an_outage_a_known_password_allows_what_concerns_the_connection_and_the_member(scene):
+    scene.cut()
+    with scene.wire() as wire:
+        replies = wire.run(
+            "HELLO 3 AUTH shop old; SELECT 1; CLIENT SETNAME a; CLIENT SETINFO lib-name b; CLIENT ID; COMMAND COUNT; "
+            "ECHO a; PING; INFO; ROLE; SENTINEL MYID; RESET"
+        )
+        assert [reply for reply in replies if isinstance(reply, Error)] == []
+        assert codes(wire, "CLUSTER INFO; CLIENT UNHEARD-OF") == [b"ERR", b"ERR"]
+
+
+def test_an_outage_fails_commands_but_refuses_no_password(impatient):
+    impatient.change("ACL SETUSER default >secret")
+    impatient.members.local.converge()
+    impatient.cut()
+    impatient.change("ACL SETUSER shop >new")
+    impatient.change("ACL SETUSER default nopass")
+    with impatient.wire() as known, impatient.wire() as unknown:
+        assert codes(unknown, "AUTH shop new; HELLO 3 AUTH shop new; HELLO 3; GET price") == [b"LOADING"] * 4
+        assert known.call("AUTH", "shop", "old") == OK
+        known.send(encode("INCR", "price") * 1000)  # one time limit for each would exceed the test's
+        assert all(code(known.reply()) in NOT_EXECUTED for _ in range(1000))
+        impatient.heal()
+        for wire in (known, unknown):
+            wait_until(lambda wire=wire: wire.call("GET", "price") == b"1")
+
+
+def test_no_command_of_a_transaction_runs_alone_after_a_failed_fence(impatient):
+    impatient.cut()
+    with impatient.wire() as wire:
+        opened, first = codes(wire, "MULTI; INCR price")
+        assert (opened, first in NOT_EXECUTED) == (OK, True)
+        impatient.heal()
+        wait_until(lambda: wire.call("INCR", "price") == Status(b"QUEUED"))
+        assert code(wire.call("EXEC")) == b"EXECABORT"
+        wait_until(lambda: wire.call("GET", "price") == b"1")
+
+
+def test_a_subscription_outlasts_the_time_limit(impatient):
+    impatient.cut()
+    with impatient.wire() as subscriber, impatient.wire() as reader:
+        subscriber.pipeline("SUBSCRIBE news")
+        impatient.await_fence(subscriber)
+        assert all(one in NOT_EXECUTED for one in codes(reader, "GET price; GET price"))
+        assert not select.select([subscriber.socket], [], [], 0)[0]
+        impatient.heal()
+        assert subscriber.reply() == [b"subscribe", b"news", 1]
+
+
+def test_a_subscriber_cannot_change_to_a_provisional_user(scene):
+    with scene.wire() as wire:
+        wire.run("HELLO 3; SUBSCRIBE news")
+        scene.cut()
+        scene.change("ACL SETUSER shop resetpass >new")
+        wire.pipeline("AUTH shop old")
+        scene.await_fence(wire)
+        scene.heal()
+        assert code(wire.reply()) == b"WRONGPASS"
+
+
+def test_no_job_is_popped_for_a_worker_that_left_while_its_sign_in_waited(scene):
+    scene.change("RPUSH jobs one")
+    scene.cut()
+    with scene.wire() as worker:
+        worker.pipeline("BRPOP jobs 0")
+        scene.await_fence(worker)
+    wait_until(lambda: len(scene.clients()) == 1, "the member has closed the connection")
+    scene.heal()
+    assert scene.observer.run("SET barrier 1; LLEN jobs") == [OK, 1]
+
+
+@pytest.mark.parametrize("rules", [EVERYTHING, "~* -@all +set +eval +acl +config +multi +exec +wait"])
+def test_a_deleted_user_changes_nothing_through_a_cut_off_member(scene, rules):
+    commands = (
+        "SET price 0",
+        'EVAL \'return redis.call("SET", "price", 0)\' 0',
+        "MULTI; SET price 0; EXEC",
+        f"ACL SETUSER former on >secret {EVERYTHING}",
+        "ACL DELUSER shop",
+        "CONFIG SET maxmemory-policy allkeys-lru",
+        "MULTI; CONFIG SET maxmemory-policy allkeys-lru; EXEC",
+    )
+    scene.change(f"ACL SETUSER former on >secret {rules}")
+    wires = [scene.wire() for _ in commands]
+    for wire in wires:
+        assert wire.call("AUTH", "former", "secret") == OK
+        wire.confirmed()
+    scene.cut()
+    scene.change("ACL DELUSER former")
+    for wire, command in zip(wires, commands, strict=True):
+        wire.pipeline(command)
+        scene.await_fence(wire)
+    scene.members.network.heal((scene.follower.id, scene.leader.id))  # the commands arrive before the deletion does
+    scene.observer.pipeline("SET barrier 1")
+    wait_until(lambda: scene.operator.call("GET", "barrier"))
+    scene.heal()
+    assert scene.observer.reply() == OK
+    wait_until(lambda: len(scene.clients()) == 1, "the member has closed the user's connections")
+    assert scene.observer.run("SET barrier 2; GET price; ACL USERS; CONFIG GET maxmemory-policy") == [
+        OK,
+        b"1",
+        [b"default", b"shop"],
+        [b"maxmemory-policy", b"noeviction"],
+    ]
+    for wire in wires:
+        wire.close()
+
+
+def test_the_lock_of_a_stored_user_is_released_if_its_client_has_left(scene):
+    """The request names the user in front of the command, and the member must still recognise it."""
+    with scene.wire() as wire:
+        wire.call("AUTH", "shop", "old")
+        wire.confirmed()
+        scene.members.network.cut((scene.leader.id, scene.follower.id))
+        wire.send(encode("TENURE.TAKE", locks.encode(locks.TAKE, b"job", 5, round(100 * HANG_S) * 1000)))
+        wait_until(lambda: scene.operator.call("TENURE.LOCKS"))
+    wait_until(lambda: len(scene.clients()) == 1)
+    scene.heal()
+    wait_until(lambda: not scene.operator.call("TENURE.LOCKS"))
+
+
+def test_a_connection_that_signs_in_and_reads_once_takes_one_fence(scene):
+    before = scene.follower.core.gauges()["reads"]
+    for _ in range(20):
+        with scene.wire() as wire:
+            assert wire.run("AUTH shop old; GET price") == [OK, b"1"]
+    assert scene.follower.core.gauges()["reads"] - before == 20
+
+
+def test_a_sign_in_under_the_lease_outlasts_its_password_as_in_redis(one):
+    with Wire(one.port) as operator, Wire(one.port) as client:
+        operator.run(f"ACL SETUSER shop on >old {EVERYTHING}")
+        assert client.call("AUTH", "shop", "old") == OK
+        operator.run("ACL SETUSER shop resetpass >new")
+        assert client.call("ACL", "WHOAMI") == b"shop"
+        assert one.core.gauges()["reads"] == 0
+
+
+@pytest.mark.parametrize("disk", ["kept", "new"])
+def test_a_member_that_starts_lets_nobody_in_by_its_old_users(scene, disk):
+    scene.follower.close()
+    scene.change("ACL SETUSER shop resetpass >new")
+    scene.change("ACL SETUSER default >secret")
+    scene.cut()
+    local, id = scene.members.local, scene.follower.id
+    if disk == "new":
+        (local.directory / str(id)).rename(local.directory / "lost")
+    scene.follower = scene.members.start(id)
+    with scene.wire() as nameless, scene.wire() as revoked, scene.wire() as valid:
+        nameless.pipeline("SET price 0")
+        revoked.pipeline("AUTH shop old; SET price 0")
+        valid.pipeline("AUTH shop new; GET price")
+        scene.heal()
+        assert code(nameless.reply()) == b"NOAUTH"
+        assert code(revoked.reply()) in (OK, b"WRONGPASS")
+        assert code(revoked.reply()) == b"NOAUTH"
+        assert [valid.reply(), valid.reply()] == [OK, b"1"]
+
+
+def test_connect_takes_neither_a_revoked_password_nor_an_outage_for_a_refusal(impatient):
+    address = f"127.0.0.1:{impatient.follower.port}"
+    impatient.change("ACL SETUSER default >old")
+    impatient.members.local.converge()
+    impatient.cut()
+    impatient.change("ACL SETUSER default resetpass >new")
+    with tenure.connect(address, password="old") as revoked, tenure.connect(address, password="new") as valid:
+        for store in (revoked, valid):
+            with pytest.raises(Timeout):
+                store.get("price", timeout=0.5)
+        impatient.heal()
+        assert valid.get("price", timeout=HANG_S) == b"1"
+        with pytest.raises(Unauthorized):
+            revoked.set("price", b"0", timeout=HANG_S)
