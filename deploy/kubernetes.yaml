@@ -121,7 +121,7 @@ spec:
             - {name: peer, containerPort: 7101}
             - {name: redis, containerPort: 6379}
             - {name: admin, containerPort: 7201}
-          # Ready: it knows a leader and can serve. Only then clients are sent here, and the next pod is updated.
+          # Ready: it has caught up and can serve. Only then clients are sent here, and the next pod is updated.
           readinessProbe:
             httpGet: {path: /health, port: admin, scheme: HTTPS}
             periodSeconds: 2

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from tests.faults.checks import check_cluster
 from tests.faults.clients import Book, Load
+from tests.faults.health_restart import restart_by_health
 from tests.faults.timing import NO_TIMEOUTS, SLOW_FAILOVER
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import took_less
@@ -50,3 +51,9 @@ def test_a_rolling_restart_under_load(tmp_path: Path, book: Book, seed: int, lon
         check_cluster(cluster, book)
     limit = TIMEOUT_S / 2 if how == "graceful" else ELECTION_S + 1.5  # a client gives a dead member up after 1.5 s
     took_less(max(gaps.values()), limit)
+
+
+@pytest.mark.speed
+@pytest.mark.parametrize("megabytes", [10, pytest.param(200, marks=pytest.mark.release)])
+def test_a_rolling_restart_that_waits_only_for_health(tmp_path: Path, megabytes: int) -> None:
+    restart_by_health(tmp_path, megabytes)

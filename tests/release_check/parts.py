@@ -60,6 +60,7 @@ def mixed() -> list[Step]:
         "01a181e4": ("eviction",),
         "39ca597c": ("semaphores", "cached", "groups"),
         "3dd9f532": ("bank", "served_groups"),
+        "103f9ecf": ("health",),
     }.items():
         also[release] += tuple(f"tests/faults/test_mixed_{subject}.py" for subject in subjects)
     return [

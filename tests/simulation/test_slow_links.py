@@ -1,4 +1,7 @@
-"""Rule 22: while messages wait behind a large frame, the leader stays, but nothing is read on the frame's account."""
+"""Rule 22: while messages wait behind a large frame, the leader stays, but nothing is read on the frame's account.
+
+Rule 23: it does not stay behind a backlog that keeps growing.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,7 @@ from tenure.sim.profile import MS, PROFILES, S, with_grants
 from tenure.sim.scenario import first_leads
 from tenure.sim.schedule import Fault
 from tenure.sim.simulation import Simulation
+from tenure.sim.text import fault_line, instant, read_fault
 
 BEGIN_NS = 8 * S
 CALM = dataclasses.replace(with_grants(PROFILES["calm"]), turns=True, pre_vote=True, check_quorum=True)
@@ -20,9 +24,9 @@ def slow(direction, lasts_ns):
     return Fault(kind="slow_link", at_ns=BEGIN_NS, member=1, direction=direction, until_ns=BEGIN_NS + lasts_ns)
 
 
-def counted(faults, from_ns, until_ns, seed=1):
+def counted(faults, from_ns, until_ns, seed=1, profile=CALM):
     """By how much the counters grow between two instants after the fault's begin."""
-    simulation = Simulation(seed, CALM, faults=[*first_leads(3), *faults])
+    simulation = Simulation(seed, profile, faults=[*first_leads(3), *faults])
     before = simulation.run(until_ns=BEGIN_NS + from_ns).counters
     report = simulation.run(until_ns=BEGIN_NS + until_ns)
     assert report.ok, report.explain()
@@ -65,3 +69,30 @@ def test_h63_a_lease_that_rests_on_progress_is_found(planted):
     simulation = Simulation(1, CALM, {"lease-by-progress"} if planted else set(), faults=faults)
     found = [one.what for one in simulation.run(until_ns=BEGIN_NS + 12 * S).violations]
     assert found == ["an entry of a higher term is committed under a valid lease"] * planted
+
+
+# ---- rule 23: each append of member 1 takes two seconds, so whole messages keep arriving, ever later
+
+THROTTLED = Fault(kind="slow_link", at_ns=BEGIN_NS, member=1, direction="out", until_ns=1000 * S, value=2 * S)
+
+
+@pytest.mark.parametrize("leases", [True, False])
+def test_a_leader_behind_a_slow_uplink_is_replaced_once_and_the_group_serves_again(leases):
+    profile = CALM if leases else dataclasses.replace(CALM, promise_ns=0, grants_wanted_ns=0, founding=True)
+    for seed in range(1, 9):
+        assert counted([THROTTLED], 0, 10 * S, seed, profile)["elections"] == 0
+        assert counted([THROTTLED], 10 * S, 45 * S, seed, profile)["elections"] == 1
+        assert counted([THROTTLED], 16 * S, 17 * S, seed, profile)["committed"] > 0
+
+
+@pytest.mark.parametrize("planted", [None, "slow-leader-stays", "backlog-stays"])
+def test_h64_a_leader_or_a_backlog_that_stays_is_found(planted):
+    simulation = Simulation(1, CALM, {planted} - {None}, faults=[*first_leads(3), THROTTLED])
+    report = simulation.run(until_ns=BEGIN_NS + 70 * S)
+    assert [one.what for one in report.violations] == ["no operation ended well for too long"] * (planted is not None)
+
+
+def test_such_a_fault_is_written_and_read_as_text():
+    for fault in (THROTTLED, slow("out", S)):
+        time, _, rest = fault_line(fault).partition(" ")
+        assert read_fault(instant(time), rest) == dataclasses.replace(fault, from_ns=fault.at_ns)

@@ -34,7 +34,7 @@ from tenure._core.wakeup cimport loop_wakeup_arm, loop_wakeup_disarm
 from tenure._host.apply cimport member_process, member_send_early
 from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls
 from tenure._host.group.divergence cimport divergence_tick
-from tenure._host.group.health cimport health_tick
+from tenure._host.group.health cimport health_tick, health_try_read
 from tenure._host.group.member cimport (
     OUTCOME_CLOSED, OUTCOME_UNKNOWN, Member, member_due_ns, member_fail, member_members_changed, member_rest_ticks,
     member_status_changed, member_tick, member_watch_lease, member_written,
@@ -57,6 +57,7 @@ from tenure._host.requests.peer_requests cimport peer_requests_due_ns, peer_requ
 from tenure._host.requests.replica cimport Replica
 from tenure._host.snapshots.scheduling cimport snapshots_done, snapshots_step, snapshots_tick
 from tenure._host.snapshots.transfer cimport transfer_done, transfer_tick
+from tenure._host.state.gauges cimport gauge_get
 from tenure._host.submissions cimport take_submissions
 from tenure._host.workers.log_writer cimport WriteJob, writer_take_done
 from tenure._host.workers.snapshotter cimport JOB_IDENTIFY, JOB_WRITE, SnapshotJob, snapshotter_take_done
@@ -125,6 +126,8 @@ cdef bint process_one(Host* host, Replica* r, int64_t now_ns, int64_t monotonic_
     if own_member(host).stopped and not m.stopped:
         member_fail(m, own_member(host).raft.failed, OUTCOME_UNKNOWN)
     more = member_process(m, now_ns, until_ns)
+    if not gauge_get(&m.gauges.has_caught_up):
+        more = health_try_read(m, now_ns) or more
     more = snapshots_step(m, monotonic_ns) or more
     if r.evaluator != NULL:
         more = evaluator_step(r.evaluator, now_ns) or more
@@ -187,7 +190,7 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
             share_reads(m)
         if m.group != 0:
             group_sync_tick(m, own_member(host), now_ns, monotonic_ns)
-    health_tick(m, monotonic_ns)
+    health_tick(m, monotonic_ns, host.config.tick_ns)
     if r.evaluator != NULL:
         evaluator_tick(r.evaluator, now_ns, monotonic_ns)
     forwarder_tick(r.forwarder, monotonic_ns)

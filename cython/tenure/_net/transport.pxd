@@ -59,6 +59,9 @@ cdef bint transport_statistics(Transport* t, uint64_t peer, PeerStatistics* into
 cdef int64_t transport_outage_ns(Transport* t, uint64_t peer) noexcept nogil
 # Call when a peer reports that nothing arrives from this host. Replaces the connection to that peer.
 cdef void transport_redial(Transport* t, uint64_t peer) noexcept nogil
+# Drops all that is queued for the peers, by replacing this host's connections to them. A peer then closes its end of the old
+# connection, which also drops what kernels and proxies hold.
+cdef void transport_drop_queued(Transport* t) noexcept nogil
 cdef void transport_totals(Transport* t, TransportStatistics* into) noexcept nogil
 # Replaces the credentials for new connections, and closes those whose secret was removed. Only for a transport that was
 # opened with TLS.

@@ -561,6 +561,18 @@ cdef void transport_redial(Transport* t, uint64_t peer) noexcept nogil:
         leave(t)
 
 
+cdef void transport_drop_queued(Transport* t) noexcept nogil:
+    cdef Peer* peer
+    cdef size_t i
+    enter(t)
+    for i in range(t.peers.size):
+        peer = t.peers.data[i]
+        if peer.outbound != NULL and peer.outbound.state == OPEN:
+            connection_close(t, peer.outbound, CLOSE_LOCAL)
+            redial_soon(peer)
+    leave(t)
+
+
 cdef void transport_totals(Transport* t, TransportStatistics* into) noexcept nogil:
     into[0] = t.statistics
 

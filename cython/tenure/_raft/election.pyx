@@ -163,6 +163,7 @@ cdef void become_leader(Raft* r) noexcept nogil:
     reset(r, r.term)
     r.lead = r.config.id
     r.role = LEADER
+    r.answered_ns = r.now_ns
     me = progress_of(r, r.config.id)
     if me != NULL:
         become_replicate(me)

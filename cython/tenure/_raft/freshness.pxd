@@ -16,3 +16,5 @@ cdef void freshness_on_leader_message(Raft* r, const Message* m) noexcept nogil
 # Only a leader calls the functions below.
 cdef void freshness_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
 cdef void freshness_confirm(Raft* r) noexcept nogil
+# When this leader sent the newest message that a quorum has answered; 0 if there is none, INT64_MAX for a sole voter.
+cdef int64_t stamp_answered_by_quorum(Raft* r) noexcept nogil

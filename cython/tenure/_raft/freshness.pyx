@@ -84,18 +84,20 @@ cdef int64_t stamp_answered_by(Raft* r, const uint64_t* voters, int32_t count) n
     return quorum_selection(stamps, count)
 
 
-cdef int64_t last_known_to_lead(Raft* r) noexcept nogil:
-    """The latest reading of this leader's clock at which it certainly had no successor. Not positive if there is none."""
-    cdef int64_t stamp_ns
-    if r.lease != NULL and lease_valid(r.lease, r.now_ns):
-        return r.now_ns
-    stamp_ns = min(
+cdef int64_t stamp_answered_by_quorum(Raft* r) noexcept nogil:
+    return min(
         stamp_answered_by(r, r.configuration.voters, r.configuration.voters_count),
         stamp_answered_by(r, r.configuration.outgoing, r.configuration.outgoing_count),
     )
-    # A majority has answered messages sent at `stamp_ns` or later. That proves leadership only up to `stamp_ns - 1`,
+
+
+cdef int64_t last_known_to_lead(Raft* r) noexcept nogil:
+    """The latest reading of this leader's clock at which it certainly had no successor. Not positive if there is none."""
+    if r.lease != NULL and lease_valid(r.lease, r.now_ns):
+        return r.now_ns
+    # A majority has answered messages sent at this stamp or later. That proves leadership only up to the instant before,
     # because equal clock readings do not show which event came first.
-    return min(r.now_ns, stamp_ns - 1)
+    return min(r.now_ns, stamp_answered_by_quorum(r) - 1)
 
 
 cdef void freshness_confirm(Raft* r) noexcept nogil:

@@ -23,6 +23,7 @@ from tenure._core.blob cimport Blob
 from tenure._core.lease cimport LeaseWord, lease_invalidate, lease_release, lease_retain
 from tenure._core.vec cimport Vec
 from tenure._raft.admission cimport admission_check
+from tenure._raft.backlog cimport backlog_check
 from tenure._raft.changer cimport configuration_is_sane
 from tenure._raft.contact cimport contact_on_candidate
 from tenure._raft.election cimport (
@@ -193,6 +194,8 @@ cdef Raft* raft_new(
         r.config.promise_ns = 0     # disable leases: unchecked changes can make quorums disjoint (H17)
     if r.config.promise_ns == 0:
         r.config.grant_ns = 0
+    if not config.check_quorum or (r.config.promise_ns == 0 and not config.found_by_all):
+        r.config.backlog_limit_ns = 0   # the leader is meant to stay without a quorum, or its messages have no stamps
     r.random = config.seed * 0x9E3779B97F4A7C15ULL + config.id
     while config.found_by_all and r.config.nonce == 0:
         r.config.nonce = next_random(r)
@@ -544,6 +547,8 @@ cdef void tick_leader(Raft* r) noexcept nogil:
             r.transfer_sent = False
     if r.heartbeat_elapsed >= r.config.heartbeat_ticks:
         r.heartbeat_elapsed = 0
+        if backlog_check(r):
+            return
         # Heartbeats repeat the latest ReadIndex round, so a lost heartbeat delays that round's reads by one interval at
         # most. Repeating is safe for the reads already in the round. A read that arrives later needs a new round.
         broadcast_heartbeat(r, r.round)

@@ -193,6 +193,8 @@ cdef struct RaftConfig:
     int32_t election_ticks
     int32_t heartbeat_ticks
     bint check_quorum
+    # A leader steps down if no quorum has answered a message that was sent within this time (backlog.pxd); 0 = no limit.
+    int64_t backlog_limit_ns
     bint pre_vote
     bint has_turns          # voters stand for election in a fixed order (turns.pyx); off: random timeouts, as in etcd/raft
     uint64_t group          # the group's number among the groups on this host; rotates the order of candidates
@@ -287,6 +289,9 @@ cdef struct Raft:
     uint64_t heard_leader   # the leader heard in this term; unlike `lead`, it is kept when this member starts a pre-vote
     int64_t leader_silent_ticks     # ticks since the leader's last message, or the last progress of its frame
     int64_t excused_ticks   # ticks between that message and that progress (contact.pxd)
+    # On a leader: when it sent the newest message that a quorum has answered, or else when it was elected; 0 = unknown.
+    int64_t answered_ns
+    uint64_t backlog_step_downs     # how often this member has stepped down because `answered_ns` was too old
     # When to retry a pre-vote that a voter refused because it had promised a leader not to vote; 0 = not scheduled.
     int64_t campaign_at_ns
     uint64_t uncommitted_bytes

@@ -41,6 +41,15 @@ if TYPE_CHECKING:
 
 __all__ = ["MemberReport", "metrics_text"]
 
+FIRST_READ_S = 0.5  # half of the time that Kubernetes gives a probe
+
+
+def awaits_first_read(engine: object) -> bool:
+    """Whether a member runs and knows a leader, but has not caught up since its start."""
+    if not isinstance(engine, GroupEngine) or engine.state in (State.FAILED, State.CLOSED):
+        return False
+    return engine.leader is not None and engine._is_catching_up
+
 
 class MemberReport:
     """Reports a member's identity and status. Any thread."""
@@ -150,8 +159,14 @@ class MemberReport:
             return {}
 
     def healthy(self) -> bool:
-        """Whether this member takes part, knows a leader and is neither stuck nor replaced, in every group."""
-        return not self._is_replaced() and all(map(healthy, self._groups or [self.coordinator.engine]))
+        """Whether this member is `healthy` in every group, and its cluster was not replaced.
+
+        A member that knows its leader gets a moment for its first read, so a check right after the start passes.
+        """
+        engines, until = self._groups or [self.coordinator.engine], time.monotonic() + FIRST_READ_S
+        while any(map(awaits_first_read, engines)) and time.monotonic() < until:
+            time.sleep(FIRST_READ_S / 100)
+        return not self._is_replaced() and all(map(healthy, engines))
 
     def leads(self) -> bool:
         """Whether this member leads the first group, which serves the Redis and DynamoDB clients."""

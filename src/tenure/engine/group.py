@@ -58,7 +58,7 @@ WRITE = Call.WRITE
 # The gauges that `Status` has as fields. All others go into `Status.counters`.
 NAMED_GAUGES = frozenset(
     {"term", "leader", "transferee", "role", "failed", "commit_index", "applied_index", "first_index", "last_index"}
-    | {"member_id", *HEALTH_GAUGES}
+    | {"member_id", "has_caught_up", *HEALTH_GAUGES}
 )
 
 
@@ -419,6 +419,11 @@ class GroupEngine:
     def _notices(self) -> tuple[Notice, ...]:
         """Only the member of the host's first group reports notices."""
         return ()
+
+    @property
+    def _is_catching_up(self) -> bool:
+        """Whether no linearizable read has succeeded at this member since its start. The member tries one by itself."""
+        return not self._core.gauges()["has_caught_up"]
 
     @property
     def _is_stuck(self) -> bool:

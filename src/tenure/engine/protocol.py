@@ -318,13 +318,13 @@ class Engine(Protocol):
 
 
 def healthy(engine: Engine) -> bool:
-    """Whether a member takes part in its group and knows a leader, and is not stuck.
+    """Whether a member takes part in its group, knows a leader, has caught up since its start, and is not stuck.
 
-    It is stuck if its state machine hangs, or after ten seconds without a working link to the leader or with a write to
-    its log pending.
+    It has caught up once one linearizable read has succeeded there. It is stuck if its state machine hangs, or after
+    ten seconds without a working link to the leader, without a leader's message, or with a write to its log pending.
     """
     takes_part = engine.state not in (State.FAILED, State.CLOSED) and engine.leader is not None
-    return takes_part and not getattr(engine, "_is_stuck", False)
+    return takes_part and not getattr(engine, "_is_catching_up", False) and not getattr(engine, "_is_stuck", False)
 
 
 @runtime_checkable

@@ -51,7 +51,8 @@ class Fault:
 
     - `other` is the other end of a cut or slow link (0 = all members), or the target of a transfer.
     - `value` is the length of a pause, the distance of a clock's jump, or a coordinator's sleep. For a crash, it
-      decides how many unsynced writes survive.
+      decides how many unsynced writes survive. For a slow link, it is the time that each append with entries takes;
+      with 0, a single frame blocks the link until the fault ends.
     - `rate_ppm` and `reading_ns` describe the clock from now on, or after a reboot. If `reading_ns` is 0, the machine
       is not rebooted.
 
@@ -132,6 +133,8 @@ class Fault:
             text += f", for {milliseconds(self.until_ns - self.at_ns)}"
         if self.kind in ("pause", "clock_jump", "late_extension"):
             text += f", {milliseconds(self.value)}"
+        if self.kind == "slow_link" and self.value:
+            text += f", {milliseconds(self.value)} for each append"
         if self.rate_ppm:
             text += f", rate {self.rate_ppm:+d} ppm"
         return text

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
 __all__ = ["BadScenario", "outcome", "read_world", "render"]
 
 NOTHING = "nothing found"
-LASTING = {"pause": "lasts", "late_extension": "lasts", "clock_jump": "by"}
+LASTING = {"pause": "lasts", "late_extension": "lasts", "clock_jump": "by", "slow_link": "append"}
 FATES = {"drop": DROPPED, "duplicate": DUPLICATED, "hold": HELD}
 FIRST_OWN_NUMBER = 1 << 40  # the first id for calls that have no number from a recorded run
 
@@ -105,7 +105,7 @@ def fault_line(fault: Fault) -> str:
         words.append(f"from={clock(fault.from_ns)}")
     if fault.until_ns:
         words.append(f"until={clock(fault.until_ns)}")
-    if fault.kind in LASTING:
+    if fault.kind in LASTING and (fault.value or fault.kind != "slow_link"):
         words.append(f"{LASTING[fault.kind]}={span(fault.value)}")
     elif fault.kind == "crash" and fault.value & 1:
         words.append(f"luck={fault.value}")

@@ -8,6 +8,7 @@ import json
 import os
 import re
 import shutil
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -18,7 +19,7 @@ from tests.harness.network import Network
 from tests.harness.ports import free_port
 from tests.harness.processes import Process
 from tests.harness.served_cluster import ServedCluster
-from tests.harness.timing import NO_ELECTIONS, STABLE, without_sync
+from tests.harness.timing import FAILOVER, NO_ELECTIONS, STABLE, without_sync
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Wire
 from tests.integration.docs.documents import parsed
@@ -26,6 +27,8 @@ from tests.integration.docs.documents import parsed
 import tenure
 import tenure.admin
 from tenure._dev import file_faults
+from tenure.coordinator import Coordinator
+from tenure.errors import TenureError
 
 UNHEALTHY_AFTER_S = 10.0
 GREETING_S = 2.0  # a link counts as silent since its last byte
@@ -85,26 +88,95 @@ def test_a_member_whose_log_stalls_is_unhealthy():
         wait_until(lambda: ask(endpoints[1], "/health/leader")[0] == 200)
 
 
+class Gated:
+    """A state machine that applies nothing while its gate is closed."""
+
+    def __init__(self, *, is_open=True):
+        self.gate = threading.Event()
+        if is_open:
+            self.gate.set()
+
+    def apply(self, batch):
+        assert self.gate.wait(HANG_S)
+        return [None] * len(batch)
+
+
+def test_a_member_is_healthy_once_it_has_caught_up_and_later_lag_changes_nothing():
+    config = replace(NO_ELECTIONS, apply_limit_s=HANG_S, snapshot_every=0)
+    with LocalCluster(3, config=config, machine=Gated) as cluster:
+        cluster.stop(3)
+        cluster.engines[1].propose(b"missed")
+        engine = cluster.start(3, state_machine=(machine := Gated(is_open=False)))
+        with tenure.admin.serve(Coordinator(engine, close_engine=False)) as endpoint:
+            try:
+                wait_until(lambda: engine.status().commit_index == cluster.engines[1].status().commit_index)
+                assert (engine.leader, ask(endpoint)[0]) == (1, 503)
+                machine.gate.set()
+                wait_until(lambda: ask(endpoint)[0] == 200)
+                assert engine.status().counters["reads"] == 0, "its own read is not counted"
+                machine.gate.clear()
+                index = cluster.engines[1].propose(b"later").index
+                wait_until(lambda: engine.status().commit_index >= index)
+                assert (engine.applied_index < index, ask(endpoint)[0]) == (True, 200)
+            finally:
+                machine.gate.set()
+
+
+@pytest.mark.parametrize("groups", [1, 3])
+def test_a_member_that_cannot_ask_its_leader_after_a_restart_is_not_healthy(groups):
+    with Network() as network, LocalCluster(3, config=NO_ELECTIONS, network=network, groups=groups) as cluster:
+        cluster.stop(3)
+        network.cut((3, 1), (3, 2))
+        engine = cluster.start(3)
+        with tenure.admin.serve(cluster.stores[3]) as endpoint:
+            assert ask(endpoint)[0] == 503
+            network.heal()
+            wait_until(lambda: ask(endpoint)[0] == 200)
+            assert all(group.leader and not group._is_catching_up for group in engine.groups)
+
+
+def test_a_learner_whose_leader_has_stepped_down_is_unhealthy():
+    with served(3, FAILOVER) as (cluster, endpoints):
+
+        def demote():
+            leader = cluster.leading_engine()
+            if leader.member_id == 3:
+                leader.transfer_leadership(1)
+            elif 3 in leader.configuration().voters:
+                leader.demote(3)
+            return 3 in cluster.engines[3].configuration().learners
+
+        wait_until(demote, ignoring=(TenureError,))
+        wait_until(lambda: ask(endpoints[3])[0] == 200)
+        leader = cluster.leader_id()
+        cluster.kill(other := 3 - leader)
+        wait_until(lambda: await_reasons(endpoints[3]))
+        if cluster.engines[3].leader == leader:  # unless a stall has moved the leadership meanwhile
+            assert await_reasons(endpoints[3]) == {"leader_silent": [3, leader]}
+        cluster.start(other)
+        wait_until(lambda: ask(endpoints[3]) == (200, {"healthy": True}))
+
+
 @pytest.mark.release
 def test_a_member_that_receives_a_snapshot_stays_healthy():
     config = without_sync(replace(STABLE, snapshot_every=20))
-    with Network() as network, LocalCluster(3, config=config, network=network) as cluster:
-        cluster.stop(3)
+    with Network() as network, served(3, config, network=network) as (cluster, endpoints):
+        wait_until(lambda: ask(endpoints[3])[0] == 200)
+        network.take_down((1, 3))
         for number in range(200):
             cluster.stores[1].set(f"key{number % 30}", os.urandom(100_000))
         wait_until(lambda: cluster.engines[1].status().first_index > 100)
         network.directions[1, 3].bytes_per_s = 200_000
-        cluster.start(3)
-        with tenure.admin.serve(cluster.stores[3]) as endpoint:
-            wait_until(lambda: ask(endpoint)[0] == 200)
-            began = time.monotonic()
+        network.bring_up()
+        wait_until(lambda: cluster.engines[3].status().counters["snapshot_received_bytes"])
+        began = time.monotonic()
 
-            def is_installed():
-                assert ask(endpoint)[0] == 200
-                return cluster.engines[3].status().counters["snapshots_installed"]
+        def is_installed():
+            assert ask(endpoints[3])[0] == 200
+            return cluster.engines[3].status().counters["snapshots_installed"]
 
-            wait_until(is_installed)
-            assert time.monotonic() - began > UNHEALTHY_AFTER_S
+        wait_until(is_installed)
+        assert time.monotonic() - began > UNHEALTHY_AFTER_S
 
 
 def test_only_the_leader_answers_health_leader_with_200():

@@ -114,3 +114,26 @@ def test_a_large_value_does_not_depose_the_leader(tmp_path, network, direction):
             return reply == OK and leader.leads() and gauge(leader, "term") == term
 
         wait_until(is_written_in_one_term)
+
+
+def test_a_leader_behind_a_growing_backlog_gives_way(tmp_path, network, caplog):
+    """Each value arrives within a second, but all of them would take a minute, and more keep coming."""
+    with cluster(tmp_path, 3, FAILOVER, network=network) as members:
+
+        def throttled_leader():
+            leader = members.leader()
+            with Wire(leader.port).confirmed() as wire:
+                for other in members.members.keys() - {leader.id}:
+                    network.directions[leader.id, other].bytes_per_s = MIB // 8
+                wire.send(encode("SET", "file", bytes(MIB // 8)) * 60)
+                wait_until(lambda: gauge(leader, "leader") != leader.id, "it steps down")
+            if f"member {leader.id}: its messages have long waited" in caplog.text:
+                return leader
+            network.hurry(leader.id)  # a stall of the machine has caused an election
+            return None
+
+        former = wait_until(throttled_leader)
+        successor = members.members[members.local.leader_id(among=members.members.keys() - {former.id})]
+        with Wire(successor.port) as wire:
+            wait_until(lambda: wire.call("SET", "small", 1) == OK)
+        network.hurry(former.id)

@@ -139,6 +139,13 @@ def test_role_changes_failures_and_stalls_are_logged_with_fields(core, lifecycle
     assert records["leader_lost"].levelno == logging.WARNING
 
 
+@pytest.mark.parametrize("has_led", [False, True])
+def test_only_a_leader_logs_that_it_has_given_up_leadership(core, lifecycle, caplog, has_led):
+    run_events(core, lifecycle, (STALLED, FOLLOWER, 2, 0, int(has_led)))
+    assert caplog.records[0].event == "stalled"
+    assert ("leadership was given up" in caplog.text) == has_led
+
+
 def test_being_closed_is_not_logged_as_a_failure(core, lifecycle, caplog):
     run_events(core, lifecycle, (FAILED, FOLLOWER, 2, 1, 102))
     assert caplog.records == []

@@ -17,7 +17,7 @@ from tenure._dev.proof.host cimport (
     host_step_down,
     host_transfer,
 )
-from tenure._dev.proof.network cimport network_block, network_slow
+from tenure._dev.proof.network cimport network_block, network_slow, network_throttle
 from tenure._dev.proof.requests cimport requests_capture_extension
 from tenure._dev.proof.world cimport (
     COUNT_APPLY_STALLS,
@@ -99,15 +99,22 @@ cdef void cut(World* w, const Fault* fault) noexcept nogil:
             network_block(w, i, fault.member, fault.from_ns, fault.until_ns)
 
 
+cdef void slow_direction(World* w, int32_t from_, int32_t to, const Fault* fault) noexcept nogil:
+    if fault.value:
+        network_throttle(w, from_, to, fault.value, fault.until_ns)
+    else:
+        network_slow(w, from_, to, fault.until_ns)
+
+
 cdef void slow_down(World* w, const Fault* fault) noexcept nogil:
     cdef int32_t i
     for i in range(w.count):
         if fault.other >= 0 and fault.other != i:
             continue
         if fault.direction != 2:
-            network_slow(w, fault.member, i, fault.until_ns)
+            slow_direction(w, fault.member, i, fault)
         if fault.direction != 1:
-            network_slow(w, i, fault.member, fault.until_ns)
+            slow_direction(w, i, fault.member, fault)
 
 
 cdef void pause(World* w, Member* m, const Fault* fault) noexcept nogil:

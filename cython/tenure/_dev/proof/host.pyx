@@ -36,10 +36,11 @@ from tenure._dev.proof.monitor cimport (
     monitor_transfer,
     violate,
 )
-from tenure._dev.proof.network cimport network_is_blocked, network_progresses, network_send
+from tenure._dev.proof.network cimport network_drop_queued, network_is_blocked, network_progresses, network_send
 from tenure._dev.proof.observers cimport observers_step
 from tenure._dev.proof.operations cimport operation_answer
 from tenure._dev.proof.raft.changer cimport is_tracked
+from tenure._dev.proof.raft.backlog cimport backlog_limit_ns
 from tenure._dev.proof.raft.contact cimport raft_note_progress
 from tenure._dev.proof.raft.guards cimport GUARD_FRESH_CLOCK, GUARD_STALL, guard_on
 from tenure._dev.proof.raft.holding cimport raft_add_grant_word
@@ -117,8 +118,10 @@ from tenure._dev.proof.world cimport (
     INPUT_STOP,
     INPUT_TICK,
     INPUT_TRANSFER,
+    PLANTED_BACKLOG_STAYS,
     PLANTED_LEASE_BY_PROGRESS,
     PLANTED_LOST_WAKEUP,
+    PLANTED_SLOW_LEADER_STAYS,
     STATUS_FAIL,
     TRACE_APPLIED,
     TRACE_CRASH,
@@ -157,6 +160,8 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
     config.election_ticks = <int32_t>w.profile.election_ticks
     config.heartbeat_ticks = <int32_t>w.profile.heartbeat_ticks
     config.check_quorum = w.profile.check_quorum != 0
+    if guard_on(w.guards_off, PLANTED_SLOW_LEADER_STAYS):
+        config.backlog_limit_ns = backlog_limit_ns(w.profile.election_ticks * w.profile.tick_ns)
     config.has_turns = w.profile.turns != 0
     config.pre_vote = w.profile.pre_vote != 0
     config.async_storage = True
@@ -326,6 +331,8 @@ cdef void host_event(World* w, Member* m, Event* event) noexcept nogil:
         if event.kind == EV_REQUEST:
             operation_answer(w, m, event.a, STATUS_FAIL, 0)     # connection refused: nothing was submitted
         return
+    if event.kind == EV_DELIVER and <uint64_t>event.a <= w.discarded[event.message.from_ - 1][m.at]:
+        return
     if m.paused and event.kind != EV_TICK:
         if not m.deferred.push(event[0]):
             w.no_memory = True
@@ -393,9 +400,12 @@ cdef void note_progress(World* w, Member* m) noexcept nogil:
 
 cdef void tick(World* w, Member* m) noexcept nogil:
     cdef int64_t now = host_reading(w, m)
+    cdef uint64_t step_downs = m.raft.backlog_step_downs
     m.ticked_ns += w.profile.tick_ns
     world_input(w, INPUT_TICK, m, 0, 0)
     raft_tick(m.raft, now)
+    if m.raft.backlog_step_downs != step_downs and guard_on(w.guards_off, PLANTED_BACKLOG_STAYS):
+        network_drop_queued(w, m)
     note_progress(w, m)
     if w.profile.store:
         decider_tick(w, m, now)

@@ -136,6 +136,8 @@ cdef void network_send(World* w, Member* m, Message* message) noexcept nogil:
         count(w, COUNT_DROPPED)
         message_release(message)
         return
+    if message.entries.size and w.now_ns < w.throttled_until_ns[m.at][to]:
+        network_slow(w, m.at, to, max(w.now_ns, w.slow_until_ns[m.at][to]) + w.append_ns[m.at][to])
     delay += max(<int64_t>0, w.slow_until_ns[m.at][to] - w.now_ns)
     again += max(<int64_t>0, w.slow_until_ns[m.at][to] - w.now_ns)
     if fate.what & FATE_HELD:
@@ -154,6 +156,19 @@ cdef bint network_is_blocked(const World* w, int32_t from_, int32_t to) noexcept
 cdef void network_slow(World* w, int32_t from_, int32_t to, int64_t until_ns) noexcept nogil:
     if from_ != to:
         w.slow_until_ns[from_][to] = max(w.slow_until_ns[from_][to], until_ns)
+
+
+cdef void network_throttle(World* w, int32_t from_, int32_t to, int64_t append_ns, int64_t until_ns) noexcept nogil:
+    w.append_ns[from_][to] = append_ns
+    w.throttled_until_ns[from_][to] = until_ns
+
+
+cdef void network_drop_queued(World* w, const Member* m) noexcept nogil:
+    cdef int32_t to
+    for to in range(w.count):
+        w.discarded[m.at][to] = w.sent[m.at][to]
+        if w.append_ns[m.at][to]:       # a frame that a fault has put there is not the member's own
+            w.slow_until_ns[m.at][to] = 0
 
 
 cdef bint network_progresses(const World* w, int32_t from_, int32_t to) noexcept nogil:

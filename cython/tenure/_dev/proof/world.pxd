@@ -67,7 +67,7 @@ cdef enum FaultKind:
     FAULT_COPY = 17                 # a member's directory is copied while it runs
     FAULT_PUT_BACK = 18             # the member restarts from that copy; both faults are scripted, never drawn
     FAULT_REPLACE = 19              # an operator replaces a voter that lost its disk; recorded as FAULT_CHANGE
-    FAULT_SLOW_LINK = 20            # messages wait behind a frame that keeps arriving
+    FAULT_SLOW_LINK = 20            # messages wait behind a frame that keeps arriving; `value`: each append takes that long
     FAULT_KINDS = 21
 
 cdef enum ViolationKind:
@@ -602,7 +602,10 @@ cdef struct World:
     int64_t blocked_from_ns[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]
     int64_t blocked_until_ns[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]
     int64_t slow_until_ns[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]     # when the frame that blocks this direction ends
+    int64_t append_ns[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]         # how long an append with entries blocks this direction
+    int64_t throttled_until_ns[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]        # ... if it is sent before this time
     uint64_t sent[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]     # messages, ever
+    uint64_t discarded[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS]        # messages up to this number do not arrive any more
     Vec[StoredSnapshotPointer] snapshots        # the snapshots of all members, by index
     Vec[Client] clients
     Vec[Row] history
@@ -666,6 +669,9 @@ cdef enum:
     PLANTED_LOST_WAKEUP = 40        # the end of a stalled sync is never reported
     # Another planted bug, which the monitor must find: a frame's progress counts as a reply that extends the lease.
     PLANTED_LEASE_BY_PROGRESS = 57
+    # Two that keep a leader behind a slow uplink in the way: it does not step down, or it keeps what it has queued.
+    PLANTED_SLOW_LEADER_STAYS = 62
+    PLANTED_BACKLOG_STAYS = 63
 
 
 cdef inline uint64_t random_next(uint64_t* stream) noexcept nogil:

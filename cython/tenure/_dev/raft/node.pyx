@@ -727,6 +727,8 @@ cdef int set_config(RaftConfig* c, dict config) except -1:
             c.heartbeat_ticks = value
         elif name == "check_quorum":
             c.check_quorum = value
+        elif name == "backlog_limit_ns":
+            c.backlog_limit_ns = value
         elif name == "pre_vote":
             c.pre_vote = value
         elif name == "on_removal":

@@ -1,11 +1,12 @@
-"""Checks a member's link to its leader, and its oldest pending write to the log."""
+"""Checks a member's link to its leader and its oldest pending write to the log, and tries its first read."""
 
 from libc.stdint cimport int64_t
 
-from tenure._host.group.member cimport Member
+from tenure._host.group.member cimport Member, member_read_batch
 from tenure._host.state.gauges cimport gauge_set
+from tenure._host.state.waiter cimport Caller
 from tenure._net.transport cimport transport_outage_ns
-from tenure._raft.types cimport NO_MEMBER
+from tenure._raft.types cimport NO_MEMBER, OK
 
 cdef enum:
     # Longer than it takes to replace a silent connection, so that a fault which heals by itself moves no clients.
@@ -13,8 +14,22 @@ cdef enum:
     UNHEALTHY_NS = 10000000000
 
 
-cdef void health_tick(Member* m, int64_t monotonic_ns) noexcept nogil:
+cdef void health_tick(Member* m, int64_t monotonic_ns, int64_t tick_ns) noexcept nogil:
     cdef bint follows = m.raft.lead != NO_MEMBER and m.raft.lead != m.id
     cdef bint is_cut_off = follows and transport_outage_ns(m.transport, m.raft.lead) >= UNHEALTHY_NS
+    # A voter forgets a silent leader when it stands for election. A learner never does, and a former leader still greets it.
+    cdef bint is_unled = follows and m.raft.leader_silent_ticks > max(
+        UNHEALTHY_NS // tick_ns, <int64_t>m.raft.config.election_ticks)
     gauge_set(&m.gauges.unreachable_leader, m.raft.lead if is_cut_off else 0)
+    gauge_set(&m.gauges.silent_leader, m.raft.lead if is_unled and not is_cut_off else 0)
     gauge_set(&m.gauges.log_is_stalled, m.oldest_write_ns != 0 and monotonic_ns - m.oldest_write_ns >= UNHEALTHY_NS)
+
+
+cdef bint health_try_read(Member* m, int64_t now_ns) noexcept nogil:
+    cdef Caller nobody = Caller(NULL, NULL)
+    # At most one in each tick: a leader refuses at once while this member is not in its configuration.
+    if m.reads.size or m.raft.lead == NO_MEMBER or m.raft.failed != OK or m.first_read_tick > m.ticks:
+        return False
+    m.first_read_tick = m.ticks + 1
+    member_read_batch(m, &nobody, 0, now_ns)
+    return True

@@ -32,14 +32,14 @@ from tenure._host.machines.skipped_commands cimport skipping_is_overloaded
 from tenure._host.snapshots.newcomers cimport newcomers_hold_back
 from tenure._host.snapshots.transfer cimport transfer_adopt, transfer_release, transfer_rest
 from tenure._host.state.disk_lag cimport disk_lag_successor
-from tenure._host.state.gauges cimport gauge_add, gauge_set
-from tenure._host.state.member_state cimport EVENT_HUNG_APPLY, EVENT_SILENT_PEER
+from tenure._host.state.gauges cimport gauge_add, gauge_get, gauge_set
+from tenure._host.state.member_state cimport EVENT_BACKLOG, EVENT_HUNG_APPLY, EVENT_SILENT_PEER
 from tenure._host.state.roster cimport roster_encode
 from tenure._host.state.timings cimport histogram_add, history_count_reads, history_watch_lease
 from tenure._host.state.waiter cimport Caller, caller_answer
 from tenure._host.workers.log_writer cimport WriteJob, write_job_free, writer_push
 from tenure._host.workers.snapshotter cimport snapshot_job_free
-from tenure._net.transport cimport transport_send
+from tenure._net.transport cimport transport_drop_queued, transport_send
 from tenure._raft.conf_change cimport conf_change_decode
 from tenure._raft.election cimport raft_repeat_vote_request
 from tenure._raft.freshness cimport freshness_note
@@ -58,6 +58,9 @@ from tenure._raft.types cimport (
 
 cdef enum:
     MAX_PENDING_READS = 131072      # the most unanswered quorum reads, for all callers of this member together
+    # A read that takes longer than the default timeout of a call does not show that the member has caught up: under load,
+    # the log has grown meanwhile.
+    TIMELY_READ_NS = 5000000000
 
 
 # ------------------------------------------------------------------------------------------------------------ events
@@ -311,7 +314,7 @@ cdef void member_read_batch(Member* m, const Caller* caller, uint64_t count, int
     if m.reads.size >= MAX_PENDING_READS or not m.reads.push(read):
         caller_answer(caller, ERR_OVERLOADED, 0, m.raft.term, m.raft.lead, NULL)
         return
-    if m.grants_wanted_ns:
+    if m.grants_wanted_ns and count:
         raft_want_grants(m.raft, m.grants_wanted_ns, now_ns)
     code = raft_read_index(m.raft, read.read_id, now_ns)
     if code != OK:
@@ -319,7 +322,7 @@ cdef void member_read_batch(Member* m, const Caller* caller, uint64_t count, int
         caller_answer(caller, code, 0, m.raft.term, m.raft.lead, NULL)
         return
     history_count_reads(&m.history, count)
-    gauge_add(&m.gauges.reads, 1)
+    gauge_add(&m.gauges.reads, count != 0)
 
 
 cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept nogil:
@@ -347,18 +350,23 @@ cdef void member_watch_lease(Member* m, int64_t now_ns) noexcept nogil:
 
 
 cdef void member_tick(Member* m, int64_t now_ns, int64_t monotonic_ns, int64_t stall_limit_ns) noexcept nogil:
-    cdef uint64_t limit = 2 * m.raft.config.election_ticks
+    cdef uint64_t limit = 2 * m.raft.config.election_ticks, step_downs = m.raft.backlog_step_downs
+    cdef bint leads
     m.ticks += 1
     if m.reads.size and m.ticks > limit:
         drop_unconfirmed_reads(m, m.ticks - limit)
     raft_tick(m.raft, now_ns)
+    if m.raft.backlog_step_downs != step_downs:
+        transport_drop_queued(m.transport)
+        emit(m, EVENT_BACKLOG, 0)
     if m.oldest_write_ns != 0 and monotonic_ns - m.oldest_write_ns > stall_limit_ns:
         # A log write has stalled. A leader's heartbeats would continue and prevent an election, so the leader steps
         # down (hazard H26).
-        if m.raft.role == LEADER:
+        leads = m.raft.role == LEADER
+        if leads:
             raft_step_down(m.raft, now_ns)
         if not m.stalled:
-            emit(m, EVENT_STALLED, 0)
+            emit(m, EVENT_STALLED, leads)
         m.stalled = True
     else:
         m.stalled = False
@@ -516,6 +524,8 @@ cdef void answer_reads(Member* m) noexcept nogil:
         i += 1
         if read.confirmed and read.index <= m.raft.log.applied:
             histogram_add(&m.history.quorum_read, now_ns - read.began_ns, read.count)
+            if not gauge_get(&m.gauges.has_caught_up) and now_ns - read.began_ns <= TIMELY_READ_NS:
+                gauge_set(&m.gauges.has_caught_up, 1)
             caller_answer(&read.caller, OUTCOME_OK, m.raft.log.applied, m.raft.term, m.raft.lead, NULL)
         else:
             m.reads.data[kept] = read

@@ -4,6 +4,7 @@ from libc.stdint cimport UINT64_MAX, uint64_t
 
 from tenure._host.host_state cimport HostConfig
 from tenure._net.transport cimport TransportConfig
+from tenure._raft.backlog cimport backlog_limit_ns
 from tenure._raft.state cimport RaftConfig
 
 
@@ -24,6 +25,7 @@ cdef void set_options(RaftConfig* raft, HostConfig* host, WalOptions* wal, Trans
     raft.max_pending_reads = left.pop("max_pending_reads", raft.max_pending_reads)
     raft.seed = left.pop("seed", raft.seed)
     host.tick_ns = left.pop("tick_ns", 10000000)
+    raft.backlog_limit_ns = backlog_limit_ns(raft.election_ticks * host.tick_ns)
     host.stall_limit_ns = left.pop("stall_limit_ns", raft.election_ticks * host.tick_ns)
     host.shutdown_limit_ns = left.pop("shutdown_limit_ns", 2000000000)
     host.busy_poll_ns = left.pop("busy_poll_ns", 0)

@@ -54,11 +54,12 @@ cdef enum EventKind:
     EVENT_LEADER_LOST = 2       # this member was the leader and is no longer
     EVENT_FAILED = 3
     EVENT_MEMBERS = 5           # the configuration or a member's address changed
-    EVENT_STALLED = 4           # a log write took longer than `stall_limit_ns`; leadership was given up
+    EVENT_STALLED = 4           # a log write took longer than `stall_limit_ns`; `code` 1: leadership was given up
     EVENT_MEMBERSHIP_STATUS = 6          # this member's membership report changed; see `peers/peer_info.pyx`
     EVENT_SLOW_DISK = 7         # this disk was slower than the others': leadership is being handed over
     EVENT_HUNG_APPLY = 8        # the gauge `hung_index` changed
     EVENT_SILENT_PEER = 9       # the connections to a peer were closed for silence; `Event.leader` is that peer
+    EVENT_BACKLOG = 10          # this member has stepped down, because a quorum answered only old messages
 
 cdef struct Event:
     int32_t kind
@@ -308,6 +309,7 @@ cdef struct Member:
     uint64_t unapplied_bytes
     uint64_t max_unapplied_bytes
     uint64_t next_read_id
+    uint64_t first_read_tick    # `ticks` + 1 when the member last tried its first read (health.pyx)
     int64_t oldest_write_ns     # CLOCK_MONOTONIC: no log write in flight was queued before this; 0 = none in flight
     int32_t writes_in_flight
     int32_t last_role

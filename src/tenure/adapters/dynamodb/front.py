@@ -28,7 +28,10 @@ MAX_BODY_BYTES = 16 * 1024 * 1024
 JSON = b"application/x-amz-json-1.0"
 EXPOSED = b"x-amzn-RequestId,x-amzn-ErrorType,x-amz-request-id,x-amz-id-2,x-amzn-ErrorMessage,x-amz-crc32,Date"
 MAX_AGE_S = b"172800"
-UNHEALTHY = b"unhealthy: this member knows no leader, takes no part in its group, or is stuck; see `tenure status`"
+UNHEALTHY = (
+    b"unhealthy: this member knows no leader, takes no part in its group, is still catching up, or is stuck; "
+    b"see `tenure status`"
+)
 PAGES = "Web pages are answered only where access keys are configured"
 
 

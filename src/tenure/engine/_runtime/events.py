@@ -51,7 +51,7 @@ logger = get_logger("tenure.engine")
 
 # Event kinds of `_host/state/member_state.pxd`, roles of `_raft/types.pxd`.
 EVENT_ROLE, EVENT_LEADER_LOST, EVENT_FAILED, EVENT_STALLED, EVENT_MEMBERS, EVENT_MEMBERSHIP_STATUS = 1, 2, 3, 4, 5, 6
-EVENT_SLOW_DISK, EVENT_HUNG_APPLY, EVENT_SILENT_PEER = 7, 8, 9
+EVENT_SLOW_DISK, EVENT_HUNG_APPLY, EVENT_SILENT_PEER, EVENT_BACKLOG = 7, 8, 9, 10
 ROLES = (State.FOLLOWER, State.PRE_CANDIDATE, State.CANDIDATE, State.LEADER)
 
 SLICE_NS = 500_000_000  # how often an idle thread checks whether it should end
@@ -136,10 +136,11 @@ class Leadership:
             self.lose()
         elif kind == EVENT_STALLED:
             logger.error(
-                "member %d%s: %s, leadership was given up",
+                "member %d%s: %s%s",
                 member,
                 self._of_group,
                 cause_of_stall(),
+                ", leadership was given up" if code else "",
                 extra={"event": "stalled", "member": member, "term": term, "group": self._group},
             )
         elif kind == EVENT_SLOW_DISK:
@@ -149,6 +150,14 @@ class Leadership:
                 member,
                 self._of_group,
                 extra={"event": "slow_disk", "member": member, "term": term, "group": self._group},
+            )
+        elif kind == EVENT_BACKLOG:
+            logger.warning(
+                "member %d%s: its messages have long waited to reach a majority, so leadership was given up; check "
+                "this machine's bandwidth, and the size of the writes",
+                member,
+                self._of_group,
+                extra={"event": "backlog", "member": member, "term": term, "group": self._group},
             )
         elif kind == EVENT_HUNG_APPLY:
             self._hang_changed()

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 __all__ = ["HEALTH_GAUGES", "health_notices"]
 
-HEALTH_GAUGES = ("unreachable_leader", "log_is_stalled")  # a member is unhealthy unless both are 0
+HEALTH_GAUGES = ("unreachable_leader", "silent_leader", "log_is_stalled")  # a member is unhealthy unless all are 0
 
 
 def health_notices(member: int, groups: Sequence[Mapping[str, int]]) -> tuple[Notice, ...]:
@@ -28,6 +28,16 @@ def health_notices(member: int, groups: Sequence[Mapping[str, int]]) -> tuple[No
             "between them",
         )
         for leader in sorted({gauges["unreachable_leader"] for gauges in groups} - {0})
+    ]
+    found += [
+        Notice(
+            "leader_silent",
+            (member, leader),
+            f"member {member} has heard from no leader for more than ten seconds, so its calls time out; its last "
+            f"leader was member {leader}; check that a majority of the voters runs, and that this member was not "
+            "removed",
+        )
+        for leader in sorted({gauges["silent_leader"] for gauges in groups} - {0})
     ]
     if any(gauges["log_is_stalled"] for gauges in groups):
         message = (

@@ -1,0 +1,32 @@
+"""Compares the age of the newest message that a quorum has answered with its limit. `backlog.pxd` explains why."""
+
+from libc.stdint cimport int64_t
+
+from tenure._raft.election cimport become_follower
+from tenure._raft.freshness cimport stamp_answered_by_quorum
+from tenure._raft.state cimport Raft
+from tenure._raft.types cimport NO_MEMBER
+
+cdef enum:
+    LIMIT_TIMEOUTS = 10
+    # A short election timeout is chosen for quick failovers, and says nothing about the time that large values take.
+    MIN_LIMIT_NS = 10000000000
+    # The former leader has the longest log, so it would win again if it stood first. The others take turns for two timeouts.
+    EXTRA_TIMEOUTS = 2
+
+
+cdef int64_t backlog_limit_ns(int64_t election_timeout_ns) noexcept nogil:
+    return max(LIMIT_TIMEOUTS * election_timeout_ns, <int64_t>MIN_LIMIT_NS)
+
+
+cdef bint backlog_check(Raft* r) noexcept nogil:
+    if r.config.backlog_limit_ns == 0 or r.now_ns <= 0:
+        return False
+    # It never falls, so a new voter has the whole limit for its first answer.
+    r.answered_ns = max(r.answered_ns or r.now_ns, min(r.now_ns, stamp_answered_by_quorum(r)))
+    if r.now_ns - r.answered_ns <= r.config.backlog_limit_ns:
+        return False
+    become_follower(r, r.term, NO_MEMBER)
+    r.election_timeout += EXTRA_TIMEOUTS * r.config.election_ticks
+    r.backlog_step_downs += 1
+    return True

@@ -1,0 +1,21 @@
+"""A rolling upgrade from release 103f9ecf that waits only for `/health`, beside a client with a revoked password."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+from tests.faults.conftest import LONG
+from tests.faults.health_restart import restart_by_health
+from tests.faults.previous import full_name, previous_packages
+
+pytestmark = [
+    pytest.mark.skipif(
+        not (LONG or "TENURE_FAULTS_PREVIOUS" in os.environ), reason="compiles another commit: make mixed"
+    ),
+    pytest.mark.timeout(1800),
+]
+
+
+def test_an_upgrade_that_waits_only_for_health(tmp_path):
+    restart_by_health(tmp_path, 200, previous_packages(full_name("103f9ecf"), commands=True))

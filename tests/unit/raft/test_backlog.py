@@ -1,0 +1,69 @@
+"""Rule 23: a leader steps down when a quorum has answered only messages that are older than a limit."""
+
+from __future__ import annotations
+
+import pytest
+
+from tenure._dev.raft.node import Message
+
+from .members import MS, NOW, elect, flush, member
+
+TICK = 100 * MS
+TIMEOUT, LIMIT = 10, 100  # ticks
+FOR_EVER = 5 * LIMIT
+
+
+def leading(**options):
+    node = member(**{"check_quorum": True, "promise_ns": 900 * MS, "backlog_limit_ns": LIMIT * TICK} | options)
+    elect(node)
+    flush(node)
+    return node
+
+
+def ticks_as_leader(node, **sent_at):
+    """Each tick brings an answer from members 2 and 3. `two` and `three` give the tick of its request."""
+    for tick in range(1, FOR_EVER):
+        now = NOW + tick * TICK
+        for id, name in ((2, "two"), (3, "three")):
+            stamp = NOW + int(sent_at[name](tick) * TICK)
+            node.step(Message("MsgHeartbeatResp", from_=id, to=1, term=node.term, stamp_ns=stamp), now)
+        node.tick(now)
+        flush(node, now)
+        if node.role != "StateLeader":
+            return tick
+    return FOR_EVER
+
+
+def half(tick):
+    return tick / 2
+
+
+def test_a_leader_steps_down_once_the_newest_answered_message_is_too_old():
+    assert ticks_as_leader(leading(), two=half, three=half) == 2 * LIMIT + 1
+
+
+def test_the_time_counts_from_the_election():
+    assert ticks_as_leader(leading(), two=lambda _: -FOR_EVER, three=lambda _: -FOR_EVER) == LIMIT + 1
+
+
+def test_a_constant_delay_within_the_limit_is_tolerated():
+    assert ticks_as_leader(leading(), two=lambda tick: tick - LIMIT, three=lambda tick: tick - LIMIT) == FOR_EVER
+
+
+def test_a_slow_minority_does_not_count():
+    assert ticks_as_leader(leading(), two=half, three=lambda tick: tick) == FOR_EVER
+
+
+@pytest.mark.parametrize("options", [{"check_quorum": False}, {"promise_ns": 0}], ids=["no check", "no stamps"])
+def test_the_rule_needs_the_check_of_the_quorum_and_stamps(options):
+    assert ticks_as_leader(leading(**options), two=half, three=half) == FOR_EVER
+
+
+def test_the_former_leader_lets_the_others_stand_first():
+    node = leading()
+    now = NOW + ticks_as_leader(node, two=half, three=half) * TICK
+    ticks = 0
+    while node.role == "StateFollower":
+        ticks += 1
+        node.tick(now + ticks * TICK)
+    assert 3 * TIMEOUT <= ticks < 4 * TIMEOUT
