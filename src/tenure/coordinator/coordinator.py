@@ -23,7 +23,7 @@ from tenure._core.applied_index import AppliedIndex
 from tenure._core.fence import ClosableFence, Fence, FencedRead
 from tenure._core.lease import Lease
 from tenure._core.read_source import ReadHandle, ReadSource
-from tenure._core.state_lock import LeasedRead
+from tenure._core.state_lock import BUSY, LeasedRead
 from tenure._core.state_machine import NativeMachine
 from tenure._docstrings import complete_docstrings
 from tenure._process.fork_gate import get_logger
@@ -125,8 +125,11 @@ class Coordinator:
         has_grants = duration_ns > 0 and isinstance(compiled, Fence)
         self.try_local_read = compiled.try_local_read if has_grants and compiled else self.try_lease_read
         self._reads: MachineReads | None = None
+        self._try_read: Callable[..., Any] = busy  # `read` if that need not wait, else `BUSY`
         if (guarded := getattr(engine, "_guarded_machine", None)) is not None:
             self._reads = MachineReads(engine, guarded, self.try_local_read)
+            if self.fence is not None:
+                self._try_read = LeasedRead(self.fence, guarded.lock, busy).read
             if self.fence is not None and type(self).read is Coordinator.read:  # a subclass keeps its own method
                 vars(self).setdefault("read", LeasedRead(self.fence, guarded.lock, self._reads.read).read)
 
@@ -481,6 +484,11 @@ def read_handle_of(engine: Engine, fence: object) -> ReadHandle:
     """A new handle of the C interface. It always asks unless the engine's fence is compiled."""
     make = getattr(engine, "_read_handle", None) if isinstance(fence, Fence) else None
     return ReadHandle(ReadSource()) if make is None else make()
+
+
+def busy(*_: object, **__: object) -> object:
+    """Ends a `_try_read` that would have to wait."""
+    return BUSY
 
 
 def no_lease() -> None:

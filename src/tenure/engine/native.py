@@ -266,7 +266,9 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
                 # It imports asyncio, which a keeper does without.
                 from tenure.engine._runtime.machine_runner import MachineRunner
 
-                self._runner = MachineRunner(core, machine, self._lifecycle, self._directory, self._config)
+                self._runner = MachineRunner(
+                    core, machine, self._lifecycle, self._directory, self._config, self._calls.note_exception
+                )
             self._host.start()
             if self._runner is not None:
                 self._runner.start()

@@ -6,12 +6,13 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._installation import require_compiled_core
 from tenure.replicated._commands import command
+from tenure.replicated._local import local
 from tenure.replicated._workload import workload
 
 if TYPE_CHECKING:
     from tenure.replicated._replicated import AsyncReplicated, Replicated
 
-__all__ = ["AsyncReplicated", "Replicated", "command", "workload"]
+__all__ = ["AsyncReplicated", "Replicated", "command", "local", "workload"]
 
 if not TYPE_CHECKING:  # a type checker would take any misspelled name for valid
 

@@ -7,17 +7,20 @@ A pickle ends with a full stop, so the last byte shows whether there is an appen
 
 from __future__ import annotations
 
+import functools
 import pickle
 from typing import Any
 
-__all__ = ["CLASS_ATTRIBUTES", "FIELDS", "PROTOCOL", "RAISES", "appendix", "appendix_of"]
+__all__ = ["ALL_LAYOUTS", "CLASS_ATTRIBUTES", "FIELDS", "PROTOCOL", "RAISES", "UNFILLED", "appendix", "appendix_of"]
 
 PROTOCOL = 5  # of pickle; fixed, since members may run different versions of Python
 MARK = b"+"
 TAIL_BYTES = 5
 
 # The keys:
-FIELDS = "f"  # the layout of each dataclass, by the class's name
+FIELDS = "f"  # the layout of each class with fields, by the class's name
+ALL_LAYOUTS = "a"  # no layout is left out; release 103f9ecf stored only those of dataclasses
+UNFILLED = "u"  # of a snapshot: for each class, the fields that its objects may lack (`unfilled_of`)
 RAISES = "r"  # of a call: the names of the exceptions that are its answer
 CLASS_ATTRIBUTES = "c"  # of a snapshot: a second pickle follows the first
 
@@ -31,8 +34,13 @@ def appendix(values: dict[str, Any]) -> bytes:
 
 
 def appendix_of(data: bytes) -> dict[str, Any]:
-    """Return the dictionary behind a pickle; an empty one if there is none."""
+    """Return the dictionary behind a pickle; an empty one if there is none. Callers must not change it."""
     if not data.endswith(MARK):
         return {}
-    values: dict[str, Any] = pickle.loads(data[-TAIL_BYTES - int.from_bytes(data[-TAIL_BYTES:-1], "little") :])
+    return loaded(data[-TAIL_BYTES - int.from_bytes(data[-TAIL_BYTES:-1], "little") :])
+
+
+@functools.lru_cache(maxsize=1024)
+def loaded(data: bytes) -> dict[str, Any]:
+    values: dict[str, Any] = pickle.loads(data)
     return values

@@ -9,35 +9,26 @@ The object keeps its identity through a restore, and no pickle names its class. 
 
 from __future__ import annotations
 
-import contextlib
-import copyreg
-import inspect
-import sys
-import types
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from tenure._process.fork_gate import get_logger
 from tenure.config import refuse
+from tenure.replicated._local import local_names
 from tenure.replicated._pickling import Writer, dumps, replicated_object
+from tenure.replicated._trial import Trial
 from tenure.replicated._unpickling import Reader, loads
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable
 
     from tenure.replicated._class_attributes import ClassAttributes
 
-__all__ = [
-    "Attributes",
-    "InitialValues",
-    "check_constructors",
-    "replicated_object",
-]  # pickles name the last one in this module
+__all__ = ["Attributes", "InitialValues", "replicated_object"]  # pickles name the last one in this module
+
+logger = get_logger("tenure.replicated")
 
 # The names of some attributes, and one pickle of their values, so that they can share objects.
 InitialValues: TypeAlias = tuple[tuple[str, ...], bytes]
-
-
-class StandIn:
-    """Takes the place of the user's object in a copy of its state."""
 
 
 class Attributes:
@@ -46,18 +37,20 @@ class Attributes:
     Attributes:
         owner: the user's object.
         of_class: the attributes of its classes, while an engine uses the object.
+        trial: checks the results of `dump`.
     """
 
     def __init__(self, owner: object) -> None:
         """Take over a new object. Raises `InvalidArgument` if its state cannot be replicated."""
         check_layout(owner)
+        self._local_names = check_local_names(owner)  # those that were not reported yet
         self.owner = owner
         self.of_class: ClassAttributes | None = None
         self._placeholders = {name: self._pickled_attribute(name) for name in vars(owner)}
         self._own_names = frozenset(vars(owner))
         writer = Writer(owner)
         self._own_values = writer.dumps(vars(owner))
-        self._own_classes = writer.classes
+        self.trial = Trial(type(owner), self._own_values, writer.classes)
         self._announced: frozenset[str] = frozenset()
         self._unreadable: list[InitialValues] = []  # of a later version, whose classes this one cannot import
 
@@ -75,6 +68,7 @@ class Attributes:
         if names:
             self._assign((names, initial[1]), waits_for_imports)
             self._announced = self._announced.union(names)
+            self._report_hidden()
 
     def dump(self, writer: Writer) -> bytes:
         """Return the whole state. `writer` is a new one for the owner."""
@@ -85,30 +79,9 @@ class Attributes:
             self.of_class.check_sentinels(writer.classes)
         return data
 
-    def can_be_copied(self, writer: Writer) -> bool:
-        """Whether a copy of what `writer` has written would run no `__del__`, and would consist of new objects."""
-        classes = (*writer.classes, *self._own_classes)
-        return not any(hasattr(cls, "__del__") or may_reuse_objects(cls) for cls in classes)
-
-    def load_on_trial(self, data: bytes) -> None:
-        """Raise if a start could not load the result of `dump`. Any thread.
-
-        The stand-in is of the owner's class only meanwhile, so that the `__del__` of that class never runs for it.
-        """
-        stand_in = StandIn()
-        try:
-            with contextlib.suppress(TypeError):  # the class has another layout
-                object.__setattr__(stand_in, "__class__", type(self.owner))
-            with contextlib.suppress(Exception):  # as at a start, where `__init__` has run
-                vars(stand_in).update(loads(self._own_values, stand_in))
-            Reader(stand_in).loads(data)
-        finally:
-            object.__setattr__(stand_in, "__class__", StandIn)
-            vars(stand_in).clear()
-
-    def load(self, data: bytes) -> None:
-        """Replace the state with the result of `dump`."""
-        (values, announced, unreadable), of_class = Reader(self.owner).loads(data)
+    def load(self, data: bytes, *, must_be_complete: bool = False) -> None:
+        """Replace the state with the result of `dump`. `must_be_complete` is that of `Conversion`."""
+        (values, announced, unreadable), of_class = Reader(self.owner).loads(data, must_be_complete=must_be_complete)
         if self.of_class is not None:
             self.of_class.restore(of_class or {})
         current = vars(self.owner)
@@ -120,6 +93,19 @@ class Attributes:
         if missing := self._own_names - self._announced - current.keys():
             current.update({name: value for name, value in self._loads(self._own_values).items() if name in missing})
             self._placeholders = {name: self._pickled_attribute(name) for name in missing}
+        self._report_hidden()
+
+    def _report_hidden(self) -> None:
+        """A former version may have stored an attribute of the object. It is state, so it is not discarded."""
+        for name in sorted(self._local_names.intersection(vars(self.owner))):
+            self._local_names -= {name}
+            logger.warning(
+                "the stored %s has an attribute %s, which hides the local class attribute: delete it by a command, or "
+                "give the class attribute another name",
+                type(self.owner).__name__,
+                name,
+                extra={"event": "class_attribute"},
+            )
 
     def _assign(self, initial: InitialValues, waits_for_imports: Callable[[], bool] | None = None) -> None:
         names, data = initial
@@ -160,26 +146,17 @@ class Attributes:
         return loads(data, self.owner)
 
 
-def may_reuse_objects(cls: type) -> bool:
-    """Whether its `__new__` may return a live object, as a singleton's does. pickle would set that one's state back."""
-    new: object = cls.__new__
-    if not isinstance(new, types.FunctionType) or issubclass(cls, tuple):
-        return False
-    return str(new.__module__).partition(".")[0] not in sys.stdlib_module_names
-
-
-def check_constructors(classes: Iterable[type]) -> None:
-    """Raise if pickle cannot call a class's own `__new__`. This much can be checked without making a copy."""
-    for cls in classes:
-        pickles_itself = any(
-            getattr(cls, name, None) is not getattr(object, name, None)
-            for name in ("__reduce_ex__", "__reduce__", "__getnewargs__", "__getnewargs_ex__")
+def check_local_names(owner: object) -> frozenset[str]:
+    """Return the class's local names. Refuse one that the object has, since all its attributes are state."""
+    cls = type(owner)
+    names = local_names(cls, cls)
+    if own := sorted(names.intersection(vars(owner))):
+        raise refuse(
+            "factory",
+            f"{cls.__name__}.{own[0]} is local, but is an attribute of the object, and all those are state: set it in "
+            f"the class body or as {cls.__name__}.{own[0]} = ..., not as self.{own[0]}",
         )
-        if may_reuse_objects(cls) and not pickles_itself and cls not in copyreg.dispatch_table:
-            try:
-                inspect.signature(cls.__new__).bind(cls)
-            except TypeError as error:
-                raise TypeError(f"{cls.__qualname__}.__new__ needs __getnewargs__: {error}") from None
+    return names
 
 
 def check_layout(owner: object) -> None:

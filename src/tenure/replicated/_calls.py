@@ -3,6 +3,8 @@
 The engine repeats a request across failovers, and does not say whether it did. A command that is rolled back leaves no
 answer in the table, so another copy of it may still succeed. `CommandFailed` is therefore believed only once a CANCEL
 has taken the request's place in the table.
+
+The first attempt goes straight to the core, since the frames of `propose` would be a third of a small call.
 """
 
 from __future__ import annotations
@@ -12,8 +14,13 @@ import secrets
 import time
 from typing import TYPE_CHECKING, Any, cast
 
+from tenure._host.python.host_core import DELIVER
+from tenure._process.waiting import thread_id
+from tenure.engine._runtime.outcome import OK, Call
+from tenure.engine._runtime.submissions import ENDLESS_S, REPEATABLE
 from tenure.errors import CommandFailed, OutcomeUnknown, TenureError
 from tenure.replicated._announcements import Announcements
+from tenure.replicated._checks import FIRST_NUMBER, next_number
 from tenure.replicated._machine import CALL, CANCEL, HEAD
 from tenure.replicated._outcomes import CANCELLED, result_of
 
@@ -22,12 +29,12 @@ if TYPE_CHECKING:
     from tenure.engine.native import NativeEngine
     from tenure.engine.protocol import ProposalResult
     from tenure.replicated._announcements import Shape
-    from tenure.replicated._commands import Declared
     from tenure.replicated._machine import CallForm, ReplicatedMachine
 
 __all__ = ["Calls"]
 
 PAUSE_S = 0.01
+WRITE = Call.WRITE
 
 
 class Attempts:
@@ -37,11 +44,10 @@ class Attempts:
         request: what to propose next.
     """
 
-    def __init__(self, request: bytes, declared: Declared, deadline_s: float, error: TenureError) -> None:
+    def __init__(self, request: bytes, deadline_s: float, error: TenureError) -> None:
         if not isinstance(error, OutcomeUnknown | CommandFailed):
             raise error  # no copy has run, or can
         self.request = request
-        self._declared = declared
         self._deadline_s = deadline_s
         self._failure: CommandFailed | None = None
         self.failed(error)
@@ -62,11 +68,11 @@ class Attempts:
                 f"a copy of the call may take effect, although another ended with: {reason}"
             ) from error
 
-    def result(self, answer: bytes) -> Any:
-        """Interpret the table's answer."""
+    def answered(self, answer: bytes) -> bytes:
+        """Return the table's answer, unless that confirms the failure."""
         if self._failure is not None and answer == CANCELLED:
             raise self._failure
-        return result_of(answer, self._declared)
+        return answer
 
 
 class Calls:
@@ -76,59 +82,73 @@ class Calls:
         self._engine = engine = cast("NativeEngine", coordinator.engine)
         self._applied = engine._core.applied
         self._coordinator = coordinator
-        self._is_in_command = engine._guarded_machine.is_changing_it
-        self._free: list[tuple[int, int]] = []  # slots that no call uses, each with its last number
+        self._guard, self._submissions = engine._guarded_machine, engine._calls
+        self._is_reading = self._guard.lock.is_reading
+        self._free: list[tuple[int, int]] = []  # slots that no call uses, each with its next number
         self.announcements = Announcements(engine, cast("ReplicatedMachine", engine.state_machine))
 
     def call(self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any], limit_s: float) -> Any:
         """See `Replicated.call`."""
-        self._check_caller()
+        if self._coordinator._closed or self._is_reading() or thread_id() == self._guard.apply_thread:
+            self._check_caller()
         deadline_s = time.monotonic() + limit_s
         shape = (method, len(args), *kwargs)
         if (form := self.announcements.allowed(shape)) is None:
             form = self._check(shape, deadline_s)
             limit_s = deadline_s - time.monotonic()
-        call = form.encode(args, kwargs)
+        call, calls, answer = form.encode(args, kwargs), self._submissions, b""
         slot, number = self._take_slot()
         request = HEAD.pack(CALL, slot, number, self._applied.index) + call
         try:
-            proposed = self._engine.propose(request, timeout=limit_s, repeatable=True)
+            deadline_ns = int(deadline_s * 1e9) if 0 < limit_s < ENDLESS_S else calls.deadline_ns(limit_s)
+            code, index, _, leader, value = calls.call(WRITE, DELIVER, request, REPEATABLE, deadline_ns)
+            if code != OK:
+                raise calls.error(WRITE, code, leader, size_bytes=len(request), index=index, value=value)
+            answer = value or b""
         except TenureError as error:
-            return self._repeat(Attempts(request, form.declared, deadline_s, error))
+            answer = self._repeat(Attempts(request, deadline_s, error))
         finally:
-            self._free.append((slot, number))
-        return result_of(proposed.value or b"", form.declared)
+            self._free.append((slot, next_number(number, answer)))
+        return result_of(answer, form.declared)
 
     async def call_async(self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any], limit_s: float) -> Any:
         """See `AsyncReplicated.call`."""
-        self._check_caller()
+        if self._coordinator._closed or self._is_reading() or thread_id() == self._guard.apply_thread:
+            self._check_caller()
         deadline_s = time.monotonic() + limit_s
         shape = (method, len(args), *kwargs)
         if (form := self.announcements.allowed(shape)) is None:
             form = await self._check_async(shape, deadline_s)
             limit_s = deadline_s - time.monotonic()
-        call = form.encode(args, kwargs)
+        call, calls, answer = form.encode(args, kwargs), self._submissions, b""
         slot, number = self._take_slot()
         request = HEAD.pack(CALL, slot, number, self._applied.index) + call
         try:
-            proposed = await self._engine.aio.propose(request, timeout=limit_s, repeatable=True)
+            future, handle = self._engine.aio._inbox().submit(calls, WRITE, DELIVER, request, REPEATABLE, limit_s)
+            try:
+                code, index, _, leader, value = await future
+            except asyncio.CancelledError:
+                handle.give_up()
+                raise
+            if code != OK:
+                raise calls.error(WRITE, code, leader, size_bytes=len(request), index=index, value=value)
+            answer = value or b""
         except TenureError as error:
-            return await self._repeat_async(Attempts(request, form.declared, deadline_s, error))
+            answer = await self._repeat_async(Attempts(request, deadline_s, error))
         finally:
-            self._free.append((slot, number))
-        return result_of(proposed.value or b"", form.declared)
+            self._free.append((slot, next_number(number, answer)))
+        return result_of(answer, form.declared)
 
     def _check_caller(self) -> None:
         self._coordinator._check_may_wait("call")
-        if self._is_in_command():  # not a `Refused`, which would count as the command's answer
+        if self._guard.is_changing_it():  # not a `Refused`, which would count as the command's answer
             raise RuntimeError("a command cannot wait for another one: call the method itself, as self.name(...)")
 
     def _take_slot(self) -> tuple[int, int]:
         try:
-            slot, number = self._free.pop()
+            return self._free.pop()
         except IndexError:
-            return secrets.randbits(64), 1
-        return slot, number + 1
+            return secrets.randbits(64), FIRST_NUMBER
 
     def _check(self, shape: Shape, deadline_s: float) -> CallForm:
         name = self.announcements.name_of(shape)
@@ -142,7 +162,7 @@ class Calls:
         announced = await self._coordinator.aio.read(self.announcements.current, timeout=deadline_s - time.monotonic())
         return self.announcements.check(name, shape, announced)
 
-    def _repeat(self, attempts: Attempts) -> Any:
+    def _repeat(self, attempts: Attempts) -> bytes:
         proposed: ProposalResult | None = None
         while proposed is None:
             try:
@@ -150,9 +170,9 @@ class Calls:
             except TenureError as error:
                 attempts.failed(error)
                 time.sleep(PAUSE_S)
-        return attempts.result(proposed.value or b"")
+        return attempts.answered(proposed.value or b"")
 
-    async def _repeat_async(self, attempts: Attempts) -> Any:
+    async def _repeat_async(self, attempts: Attempts) -> bytes:
         proposed: ProposalResult | None = None
         while proposed is None:
             try:
@@ -160,4 +180,4 @@ class Calls:
             except TenureError as error:
                 attempts.failed(error)
                 await asyncio.sleep(PAUSE_S)
-        return attempts.result(proposed.value or b"")
+        return attempts.answered(proposed.value or b"")

@@ -1,7 +1,8 @@
 """`ClassAttributes`: state that commands keep in the user's class or its bases, and not in the object.
 
 An attribute is state once it differs from what it was when the member opened. Only snapshots, restores and the close
-compare that. An attribute that nothing has changed is a constant, which a deployment may change.
+compare that. An attribute that nothing has changed is a constant, which a deployment may change. No rule can tell a
+memo from a balance, so a warning names each attribute that becomes state. A `local` attribute is ignored.
 
 A class belongs to the whole process. If several members use it at once, its attributes cannot be replicated. Neither
 can those of other classes, or the globals of a module, which callers may change as well. A change of these is only
@@ -14,13 +15,16 @@ import enum
 import itertools
 import logging
 import threading
+import time
 import weakref
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
-from tenure.engine._runtime.fingerprint import MAX_ITEMS, SCALARS, is_special
+from tenure.engine._runtime.fingerprint import MAX_ITEMS, SCALARS, counter_of, is_special
+from tenure.replicated._counters import FieldCounter, field_counters
 from tenure.replicated._lengths import CONTAINERS, LENGTHS
+from tenure.replicated._local import local_names
 from tenure.replicated._pickling import Writer
 from tenure.replicated._unpickling import loads
 
@@ -33,13 +37,14 @@ __all__ = ["ClassAttributes", "Stored"]
 
 logger = get_logger("tenure.replicated")
 
-Key: TypeAlias = tuple[Any, str]  # a class or a module, and a name
+Key: TypeAlias = tuple[Any, str]  # a class, a module or a `FieldCounter`, and a name
 # By the name of the class, "" for the object's own, and the attribute's. Each value is in a tuple, which is empty if
 # the attribute was deleted.
 Stored: TypeAlias = dict[tuple[str, str], tuple[object, ...]]
 
 MISSING = object()
 FRAMES_AT_CLOSE = 16  # of 64 KiB; a close does not compare a larger attribute
+SLOW_S = 0.01  # of processor time, for one comparison
 SHARED = "several members in this process share the class"
 
 open_ones = PerProcess(weakref.WeakSet["ClassAttributes"])
@@ -89,7 +94,9 @@ def outline_of(value: Any) -> object:
 def flat_outline_of(value: Any) -> object:
     if type(value) in (str, bytes):  # a cache may have large ones
         return hex(hash(value))
-    if type(value) in SCALARS or type(value) is itertools.count:
+    if (counter := counter_of(value)) is not None:
+        return repr(counter)
+    if type(value) in SCALARS:
         return hex(value) if type(value) is int else repr(value)
     return len(value) if issubclass(type(value), CONTAINERS) and type(value).__len__ in LENGTHS else None
 
@@ -104,12 +111,18 @@ class ClassAttributes:
         self._member_id = member_id
         self._own = [cls for cls in type(owner).__mro__ if cls in reach.classes]
         self._others = [cls for cls in reach.classes if cls not in self._own and not issubclass(cls, enum.Enum)]
-        self._globals = (*reach.counters, *reach.containers)
+        self._local = {cls: local_names(cls, type(owner)) for cls in (*reach.classes, type(owner))}
+        self._globals: list[Key] = [*reach.counters, *reach.containers]
+        known = [vars(holder).get(name) for holder, name in self._keys()]
+        self._globals += [(one, "counter") for one in field_counters(self._others, type(owner), known)]
         self._maybe_caches = reach.containers
         self._sentinels = sorted(reach.sentinels)
         self._has_copied_sentinel = False
         self._shared: set[type] = set()
         self._reported: set[Key] = set()
+        self._named_as_state: set[Key] = set()
+        self._named_as_slow: set[Key] = set()
+        self._were_slow: set[Key] = set()  # at their last comparison
         with opening.get():
             for other in open_ones.get():
                 self._shared |= (common := set(self._own).intersection(other._own))
@@ -117,7 +130,7 @@ class ClassAttributes:
             open_ones.get().add(self)
             for cls in set(self._own) - self._shared:
                 for name, (left, initial) in left_behind.pop(cls, {}).items():
-                    if vars(cls).get(name, MISSING) is left:
+                    if vars(cls).get(name, MISSING) is left and name not in self._local[cls]:
                         self._reset((cls, name), initial)
             self._initial = {key: self._sample(key) for key in self._keys()}
 
@@ -144,17 +157,49 @@ class ClassAttributes:
     def _keys(self) -> list[Key]:
         classes = (*self._own, *self._others)
         keys = [(cls, name) for cls in classes for name, value in dict(vars(cls)).items() if is_data(name, value)]
-        return [*keys, *self._globals]
+        return [*(key for key in keys if key[1] not in self._local[key[0]]), *self._globals]
 
     def _sample(self, key: Key, between_frames: Callable[[], None] | None = None) -> Sample:
         value = vars(key[0]).get(key[1], MISSING)
         if value is MISSING:
             return ABSENT
+        if key[0] not in self._own:
+            return Sample(value, None, outline_of(value))
+        began_s = time.thread_time()
         try:
-            data = Writer(self._owner, between_frames).dumps(value) if key[0] in self._own else None
+            data = Writer(self._owner, between_frames).dumps(value)
         except Exception:  # noqa: BLE001 - a lock, a connection
             data = None
+        self._note_cost(key, time.thread_time() - began_s)
         return Sample(value, data, outline_of(value) if data is None else None)
+
+    def _note_cost(self, key: Key, spent_s: float) -> None:
+        """One slow comparison proves nothing, since the garbage collector may have run during it."""
+        if spent_s < SLOW_S:
+            self._were_slow.discard(key)
+        elif key not in self._were_slow:
+            self._were_slow.add(key)
+        elif key not in self._named_as_slow:
+            self._named_as_slow.add(key)
+            self._advise_local(key, f"takes {spent_s * 1000:.0f} ms to compare, at each snapshot and each rollback")
+
+    def _note_state(self, key: Key) -> None:
+        if key not in self._named_as_state:
+            self._named_as_state.add(key)
+            self._advise_local(
+                key, "is state now: rollbacks and restarts restore it, and deployments no longer change it"
+            )
+
+    def _advise_local(self, key: Key, what: str) -> None:
+        logger.warning(
+            'member %d: the class attribute %s.%s %s. If no command changes it, make it local: @local("%s")',
+            self._member_id,
+            key[0].__qualname__,
+            key[1],
+            what,
+            key[1],
+            extra={"event": "class_attribute", "member": self._member_id},
+        )
 
     def _all_keys(self) -> list[Key]:
         return list(dict.fromkeys((*self._initial, *self._keys())))
@@ -180,24 +225,34 @@ class ClassAttributes:
         elif now.data is None or self._initial.get(key, ABSENT).data is None:
             self._report(key, "pickle cannot write it")
         else:
+            self._note_state(key)
             return True
         return False
 
     def _report(self, key: Key, why: str) -> None:
-        if key not in self._reported:
-            self._reported.add(key)
-            logger.log(
-                logging.WARNING if key in self._maybe_caches else logging.ERROR,
-                "member %d: the %s %s.%s has changed, but %s. So snapshots lack it, and rollbacks do not "
-                "undo it: if it is state, set it in %s.__init__, as an attribute of the object",
-                self._member_id,
-                "class attribute" if isinstance(key[0], type) else "global",
-                key[0].__qualname__ if isinstance(key[0], type) else key[0].__name__,
-                key[1],
-                why,
-                type(self._owner).__name__,
-                extra={"event": "class_attribute", "member": self._member_id},
+        if key in self._reported:
+            return
+        self._reported.add(key)
+        (holder, name), otherwise = key, ""
+        if isinstance(holder, type):
+            what, otherwise = (
+                f"class attribute {holder.__qualname__}.{name}",
+                f'. If not, make it local: @local("{name}")',
             )
+        elif isinstance(holder, FieldCounter):
+            what = f"counter behind the field {holder.field}"
+        else:
+            what = f"global {holder.__name__}.{name}"
+        logger.log(
+            logging.WARNING if key in self._maybe_caches else logging.ERROR,
+            "member %d: the %s has changed, but %s. So snapshots lack it, and rollbacks do not undo it: if it is "
+            "state, keep it in a new attribute of the object%s",
+            self._member_id,
+            what,
+            why,
+            otherwise,
+            extra={"event": "class_attribute", "member": self._member_id},
+        )
 
     def changed(self, between_frames: Callable[[], None] | None) -> Stored:
         """Return the attributes that are state. `between_frames` is that of `Writer`."""
@@ -213,10 +268,13 @@ class ClassAttributes:
             self._reset(key, self._initial.get(key, ABSENT))
             self._initial[key] = self._sample(key)  # a copy may pickle differently, as a set does
         for (class_name, name), values in stored.items():
+            if name in self._local[type(self._owner)]:
+                continue
             key = (self._class_of(class_name, name), name)
             if key[0] in self._shared:
                 self._report(key, SHARED)
                 continue
+            self._note_state(key)
             if self._assigned is not None:
                 self._assigned.add(name)
             if values:

@@ -1,32 +1,58 @@
-"""Converts a stored dataclass whose fields differ from those that its class has now.
+"""The fields of dataclasses, of pydantic's models and of the classes of attrs. It imports neither library.
 
 pickle stores a frozen dataclass with slots as a list of values, and it fills in no defaults. So the *layout* of each
-dataclass is stored beside a pickle: its form, and the names of its fields. A class that pickles itself is left alone.
+such class is stored beside a pickle: its form, and the names of its fields. A class that pickles itself has none.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import functools
-import pickle
-import types
-from collections.abc import Collection
-from typing import TYPE_CHECKING, Any, TypeAlias
-
-from tenure._process.fork_gate import get_logger
+from dataclasses import MISSING
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Iterable
 
-__all__ = ["ClassName", "Conversion", "Layout", "layout_of", "layouts_of", "name_of"]
-
-logger = get_logger("tenure.replicated")
+__all__ = [
+    "AS_LIST",
+    "BY_LIBRARY",
+    "FIELDS_SET",
+    "ClassName",
+    "Field",
+    "Layout",
+    "Unfilled",
+    "fields_of",
+    "is_model",
+    "layout_of",
+    "layouts_of",
+    "name_of",
+    "unfilled_of",
+]
 
 ClassName: TypeAlias = tuple[str, str]  # the module, and the qualified name
 Layout: TypeAlias = tuple[str, ...]  # the form, then the names
+Unfilled: TypeAlias = dict[str, str]  # by a field's name: the name of its factory, or ""
 
 IN_DICT, IN_SLOTS, AS_LIST = "dict", "slots", "list"
+BY_LIBRARY = "library"  # the `__setstate__` of pydantic or attrs takes the values by name
 PICKLING_METHODS = ("__reduce_ex__", "__reduce__", "__getstate__", "__setstate__")
+FIELDS_SET = "__pydantic_fields_set__"
+
+
+class Field(NamedTuple):
+    """`default` and `factory` may be `MISSING`.
+
+    Attributes:
+        is_derived: the library converts the default, or computes it from the object. So only the library knows it.
+        is_in_init: the constructor takes the field, so every object has it.
+    """
+
+    name: str
+    default: Any
+    factory: Any
+    is_derived: bool = False
+    is_in_init: bool = True
 
 
 def name_of(cls: type) -> ClassName:
@@ -34,84 +60,85 @@ def name_of(cls: type) -> ClassName:
     return cls.__module__, cls.__qualname__
 
 
+def inherits(cls: type, name: str) -> bool:
+    """Unlike `hasattr`, it runs no code of a metaclass."""
+    return any(name in vars(base) for base in cls.__mro__)
+
+
+def is_model(cls: type) -> bool:
+    """Whether it is a model of pydantic 2."""
+    return inherits(cls, FIELDS_SET)
+
+
+def fields_of(cls: Any) -> list[Field] | None:
+    """Return None for a class of another kind."""
+    if inherits(cls, "__dataclass_fields__"):
+        of_pydantic, config = getattr(cls, "__pydantic_fields__", {}), getattr(cls, "__pydantic_config__", {})
+        return [
+            pydantic_field(one.name, of_pydantic[one.name], config)
+            if one.name in of_pydantic
+            else Field(one.name, one.default, one.default_factory, is_in_init=one.init)
+            for one in dataclasses.fields(cls)
+        ]
+    if inherits(cls, "__attrs_attrs__"):
+        return [attrs_field(one) for one in cls.__attrs_attrs__]
+    if is_model(cls):
+        public = [pydantic_field(name, one, cls.model_config) for name, one in cls.model_fields.items()]
+        private = [pydantic_field(name, one, {}) for name, one in getattr(cls, "__private_attributes__", {}).items()]
+        return [*public, *(one._replace(is_in_init=False) for one in private)]
+    return None
+
+
+def attrs_field(field: Any) -> Field:
+    default, is_converted = field.default, field.converter is not None
+    if type(default).__name__ == "Factory" and type(default).__module__.startswith("attr"):
+        return Field(field.name, MISSING, default.factory, is_converted or default.takes_self, field.init)
+    return Field(
+        field.name, MISSING if type(default).__name__ == "_Nothing" else default, MISSING, is_converted, field.init
+    )
+
+
+def pydantic_field(name: str, field: Any, config: Any) -> Field:
+    is_validated = getattr(field, "validate_default", None)
+    is_validated = config.get("validate_default") if is_validated is None else is_validated
+    is_derived = bool(is_validated or getattr(field, "default_factory_takes_validated_data", False))
+    default = MISSING if type(field.default).__name__ == "PydanticUndefinedType" else field.default
+    return Field(name, default, MISSING if field.default_factory is None else field.default_factory, is_derived)
+
+
 @functools.lru_cache(maxsize=1024)
 def layout_of(cls: type) -> Layout | None:
-    """None unless it is a dataclass that is pickled in the usual way."""
-    if not dataclasses.is_dataclass(cls):
+    """None unless the class has fields, and is pickled in its library's usual way."""
+    if (fields := fields_of(cls)) is None:
         return None
     own = [
         method for name in PICKLING_METHODS if (method := getattr(cls, name, None)) is not getattr(object, name, None)
     ]
-    if any(getattr(method, "__module__", None) != "dataclasses" for method in own):
+    modules = {getattr(method, "__globals__", {}).get("__name__") for method in own}
+    if not own:
+        form = IN_SLOTS if any(vars(base).get("__slots__") for base in cls.__mro__) else IN_DICT
+    elif modules == {"dataclasses"}:
+        form = AS_LIST
+    elif modules <= {"attr._make", "pydantic.main", "pydantic.root_model"}:
+        form = BY_LIBRARY
+    else:
         return None
-    form = AS_LIST if own else IN_SLOTS if any(vars(base).get("__slots__") for base in cls.__mro__) else IN_DICT
-    return form, *(field.name for field in dataclasses.fields(cls))
+    return form, *(field.name for field in fields)
 
 
 def layouts_of(classes: Iterable[type]) -> dict[ClassName, Layout]:
-    """Return the layouts of the dataclasses among `classes`."""
+    """Return the layouts of those classes that have one."""
     return {name_of(cls): layout for cls in classes if (layout := layout_of(cls)) is not None}
 
 
-class Conversion:
-    """Sets the state of objects that were stored with another layout."""
-
-    def __init__(self, cls: type, stored: Layout) -> None:
-        self._cls = cls
-        self._stored_form, *self.stored_names = stored
-        fields = dataclasses.fields(cls)
-        self._new = [field for field in fields if field.name not in self.stored_names]
-        self._defaults: dict[str, Callable[[], object]] = {}
-        self._slots = {
-            name for base in cls.__mro__ for name, one in vars(base).items() if type(one) is types.MemberDescriptorType
-        }
-        # Without a `__dict__`, an object cannot keep the value of a field that its class lacks.
-        names = {field.name for field in fields}
-        self._dropped = [name for name in self.stored_names if name not in names and not cls.__dictoffset__]
-
-    def set_state(self, instance: object, state: Any) -> None:
-        """Raises `UnpicklingError` if a field can get no value."""
-        if self._stored_form == AS_LIST:
-            values = dict(zip(self.stored_names, state, strict=True))
-        else:
-            values = {**(state[0] or {}), **state[1]} if isinstance(state, tuple) else dict(state)
-        if self._dropped:
-            self._drop(values)
-        for field in self._new:
-            if field.name not in values:
-                values[field.name] = (self._defaults.get(field.name) or self._default_of(field))()
-        for name, value in values.items():
-            if name in self._slots or not self._cls.__dictoffset__:
-                object.__setattr__(instance, name, value)
-            else:  # as pickle does, since a property may have taken the name
-                vars(instance)[name] = value
-
-    def _drop(self, values: dict[str, object]) -> None:
-        if self._new:
-            raise self._error(self._new[0], f"it may be {self._dropped[0]} under another name")
-        warn_of_dropped(self._cls, tuple(self._dropped))
-        for name in self._dropped:
-            values.pop(name, None)
-
-    def _default_of(self, field: dataclasses.Field[Any]) -> Callable[[], object]:
-        """Every member must fill in the same value."""
-        make = field.default_factory
-        if make is dataclasses.MISSING:
-            if field.default is dataclasses.MISSING:
-                raise self._error(field, "it has no default")
-            make = lambda: field.default  # noqa: E731
-        elif not isinstance(sample := make(), Collection) or len(sample) != 0:
-            raise self._error(field, "its default_factory makes no empty container")
-        self._defaults[field.name] = make
-        return make
-
-    def _error(self, field: dataclasses.Field[Any], why: str) -> pickle.UnpicklingError:
-        return pickle.UnpicklingError(
-            f"stored objects lack the field {self._cls.__qualname__}.{field.name}, and {why}: only add fields, with a "
-            "constant or an empty container as their default, or give the class a method __setstate__"
-        )
-
-
 @functools.lru_cache(maxsize=1024)
-def warn_of_dropped(cls: type, names: tuple[str, ...]) -> None:
-    logger.warning("%s has no field %s here, so the stored values are dropped", cls.__qualname__, ", ".join(names))
+def unfilled_of(cls: type) -> Unfilled:
+    """Describe the fields without a constant default, which older objects may lack. It calls no factory.
+
+    A snapshot stores this. If it differs at a load, such a field may have got a default meanwhile.
+    """
+    return {
+        field.name: "" if field.is_derived else str(getattr(field.factory, "__qualname__", ""))
+        for field in fields_of(cls) or ()
+        if field.default is MISSING or field.is_derived
+    }

@@ -1,6 +1,6 @@
 """`ReplicatedMachine`: the state machine around a user's object, and the bytes of its commands.
 
-    CALL      slot, number, index (see `_answers.py`), a pickle of (name, args, kwargs), perhaps an appendix
+    CALL      slot, number, index (`_answers.py`, `_checks.py`), a pickle of (name, args, kwargs), perhaps an appendix
     CANCEL    slot, number, index: no copy of this request runs from now on
     ANNOUNCE  a pickle of (member id, its commands, initial values)
 
@@ -18,23 +18,28 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._process.signals import is_from_signal_handler
 from tenure.config import refuse
-from tenure.engine._runtime.object_machine import ObjectMachine
+from tenure.engine._runtime.object_machine import IncompleteState, ObjectMachine
 from tenure.errors import Refused
+from tenure.replicated._agreement import Agreement
 from tenure.replicated._answers import AnswerTable
-from tenure.replicated._appendix import FIELDS, RAISES, appendix, appendix_of
-from tenure.replicated._attributes import Attributes, check_constructors
+from tenure.replicated._appendix import PROTOCOL, RAISES, appendix_of
+from tenure.replicated._attributes import Attributes
 from tenure.replicated._class_attributes import ClassAttributes
 from tenure.replicated._commands import NEVER_DECLARED, commands_of, declared_by
-from tenure.replicated._fields import layouts_of, name_of
+from tenure.replicated._conversion import MissingField
+from tenure.replicated._fields import name_of
 from tenure.replicated._lengths import Lengths
+from tenure.replicated._local import local_names
 from tenure.replicated._outcomes import CANCELLED, encode_exception, encode_refusal, is_declared
-from tenure.replicated._pickling import Writer, dumps, plain_dumps
+from tenure.replicated._pickling import ATOMS, Writer, appendix_for, plain_dumps
 from tenure.replicated._unpickling import NAMES_A_CLASS, Reader, loads
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from tenure.engine._runtime.fingerprint import Reach
+    from tenure.engine._runtime.object_machine import ApplyOne
+    from tenure.engine.protocol import Notice
     from tenure.machine import Command
     from tenure.replicated._commands import Declared, Parameters
 
@@ -43,6 +48,7 @@ if TYPE_CHECKING:
 __all__ = ["CALL", "CANCEL", "HEAD", "KNOWS_RAISES", "CallForm", "ReplicatedMachine"]
 
 HEAD = struct.Struct("<BQQQ")
+HEAD_BYTES, unpack_head = HEAD.size, HEAD.unpack_from
 CALL, CANCEL, ANNOUNCE = b"CXA"
 SNAPSHOT_FORMAT = b"tenure.replicated 1"
 # A member announces this among its commands, where the snapshots of release 3dd9f532 keep it, too.
@@ -71,14 +77,26 @@ class ReplicatedMachine(ObjectMachine):
         self.is_awaited = False
         self._methods = {name: getattr(type(owner), name) for name in self.commands}
         self._attributes = Attributes(owner)
-        self._answers = AnswerTable()
+        self._agreement = Agreement(type(owner).__name__)
+        self._answers = AnswerTable(self._agreement.report)
+        self._last_name: str | None = None  # of the last command that has run
         self._lengths = Lengths(owner)
         self._method_error: BaseException | None = None  # the last undeclared exception of a method itself
         self.state_hash = self._state_hash if hasattr(owner, "state_hash") else None
 
-    def open(self, reach: Reach, member_id: int) -> None:
+    def local_names(self, cls: type) -> frozenset[str]:
         """See `ObjectMachine`."""
-        self._attributes.of_class = ClassAttributes(self.owner, reach, member_id)
+        return local_names(cls, type(self.owner))
+
+    def open(self, reach: Reach | None, member_id: int) -> None:
+        """See `ObjectMachine`."""
+        self._agreement.member_id = member_id
+        if reach is not None:
+            self._attributes.of_class = ClassAttributes(self.owner, reach, member_id)
+
+    def notices(self) -> tuple[Notice, ...]:
+        """See `ObjectMachine`."""
+        return self._agreement.notices
 
     def close(self) -> None:
         """See `ObjectMachine`."""
@@ -114,21 +132,24 @@ class ReplicatedMachine(ObjectMachine):
 
     def apply(self, batch: Sequence[Command]) -> tuple[bytes | None]:
         """See `StateMachine.apply`. A batch has one command."""
-        command = batch[0]
-        data = command.data
+        return (self.apply_one(batch[0].index, batch[0].data),)
+
+    def apply_one(self, index: int, data: bytes) -> bytes | None:
+        """See `ObjectMachine`."""
         if data[0] != CALL and data[0] != CANCEL:
             self._announce(data)
-            return (None,)
-        kind, slot, number, after_index = HEAD.unpack_from(data)
+            return None
+        kind, slot, number, after_index = unpack_head(data)
         answer = self._answers.find(slot, number, after_index)
         if answer is None:
-            answer = self.run(data[HEAD.size :]) if kind == CALL else CANCELLED
-            self._answers.add(slot, number, command.index, answer)
-        return (answer,)
+            answer = self.run(data[HEAD_BYTES:]) if kind == CALL else CANCELLED
+            self._answers.add(slot, number, index, answer, self._last_name)
+        return answer
 
     def run(self, call: bytes) -> bytes:
         """Run the result of `CallForm.encode`, and return the answer. After an exception, the engine rolls back."""
         name, args, kwargs = self._decode(call) if NAMES_A_CLASS in call else pickle.loads(call)
+        self._last_name = name
         method = self._methods.get(name)
         if method is None:
             raise LookupError(f"{type(self.owner).__name__} has no command {name}: run a version that has it")
@@ -141,7 +162,7 @@ class ReplicatedMachine(ObjectMachine):
                 return encode_exception(error)
             self._method_error = error
             raise
-        return dumps(result)
+        return pickle.dumps(result, PROTOCOL) if type(result) in ATOMS else Writer().dumps(result)
 
     def _decode(self, call: bytes) -> Any:
         """The fingerprint may not cover the arguments' classes.
@@ -188,9 +209,7 @@ class ReplicatedMachine(ObjectMachine):
     def snapshot_to_check(self) -> tuple[list[bytes], Callable[[], None]]:
         """See `ObjectMachine`."""
         pieces = self._pieces(writer := Writer(self.owner))
-        if not self._attributes.can_be_copied(writer):
-            return pieces, partial(check_constructors, writer.classes)
-        return pieces, partial(self._attributes.load_on_trial, pieces[-1])
+        return pieces, self._attributes.trial.check_of(pieces[-1], writer.classes)
 
     def closing_snapshot(self, check_time: Callable[[], None]) -> list[bytes] | None:
         """See `ObjectMachine`."""
@@ -202,11 +221,36 @@ class ReplicatedMachine(ObjectMachine):
 
     def restore(self, pieces: Iterable[bytes]) -> None:
         """See `SnapshotMachine.restore`."""
+        self._restore(pieces, must_be_complete=False)
+
+    def restore_complete(self, pieces: list[bytes]) -> None:
+        """See `ObjectMachine`."""
+        try:
+            self._restore(pieces, must_be_complete=True)
+        except MissingField as error:
+            raise IncompleteState(str(error)) from error
+
+    def replay_towards(self, pieces: list[bytes]) -> ApplyOne:
+        """See `ObjectMachine`. The snapshot has the answer to each slot's last call, which no request checks."""
+        _, _, answers, _ = pieces
+        (final := AnswerTable()).load(answers)
+        return partial(self._replay, final)
+
+    def _replay(self, final: AnswerTable, index: int, data: bytes) -> bytes | None:
+        self._agreement.is_strict = True
+        try:
+            if (answer := self.apply_one(index, data)) is not None:
+                self._answers.compare(unpack_head(data)[1], final)
+            return answer
+        finally:
+            self._agreement.is_strict = False
+
+    def _restore(self, pieces: Iterable[bytes], *, must_be_complete: bool) -> None:
         rest = iter(pieces)
         if next(rest, None) != SNAPSHOT_FORMAT:
             raise ValueError("Replicated did not write this snapshot: is this another machine's directory?")
         announced, answers, attributes = rest
-        self._attributes.load(attributes)
+        self._attributes.load(attributes, must_be_complete=must_be_complete)
         self._answers.load(answers)
         self.announced = pickle.loads(announced)
 
@@ -233,8 +277,8 @@ class CallForm:
     def __init__(self, name: str, declared: Declared = ()) -> None:
         self.declared = declared
         self._name = name
-        self._raises = {RAISES: [name_of(cls) for cls in declared]}
-        self._appendix = appendix(self._raises)
+        self._raises = tuple(name_of(cls) for cls in declared)
+        self._appendix = appendix_for((), self._raises)
 
     def encode(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
         """Raises `InvalidArgument` for arguments that members could not read."""
@@ -242,10 +286,10 @@ class CallForm:
             call = plain_dumps((self._name, args, kwargs))
             if NAMES_A_CLASS not in call:
                 return call + self._appendix
-            (reader := Reader()).loads(call)
+            classes = Reader().classes_in(call)
         except Exception as error:
             if is_from_signal_handler(error):
                 raise
             why = f"the arguments of {self._name} cannot be sent, since pickle fails for them: {error}"
             raise refuse("args", why) from error
-        return call + appendix({FIELDS: layouts_of(reader.classes), **self._raises})
+        return call + appendix_for(classes, self._raises)

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any
 from tenure._process.signals import is_from_signal_handler
 from tenure.errors import OutcomeUnknown, Refused
 from tenure.machine import refusal_from_bytes, refusal_to_bytes, text_of
-from tenure.replicated._answers import FORGOTTEN
 from tenure.replicated._commands import NEVER_DECLARED
 from tenure.replicated._fields import name_of
 from tenure.replicated._pickling import dumps, exception_state, plain_dumps
@@ -26,10 +25,21 @@ if TYPE_CHECKING:
     from tenure.replicated._commands import Declared
     from tenure.replicated._fields import ClassName
 
-__all__ = ["CANCELLED", "encode_exception", "encode_refusal", "is_declared", "result_of"]
+__all__ = [
+    "CANCELLED",
+    "EXCEPTION",
+    "FORGOTTEN",
+    "REFUSAL",
+    "RESULT",
+    "encode_exception",
+    "encode_refusal",
+    "is_declared",
+    "result_of",
+]
 
 RESULT, REFUSAL, EXCEPTION = pickle.PROTO[0], ord("!"), ord("E")  # a result is a bare pickle
 CANCELLED = b"x"
+FORGOTTEN = b"?"  # the answer to a request that may have run, and does not run now
 SCRIPTS = ("__main__", "__mp_main__")  # another member may import the same file under its name
 
 

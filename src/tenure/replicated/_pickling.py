@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import builtins
 import copyreg
+import functools
 import io
 import operator
 import pickle
@@ -15,13 +16,24 @@ import sys
 import types
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from tenure.replicated._appendix import CLASS_ATTRIBUTES, FIELDS, PROTOCOL, appendix
-from tenure.replicated._fields import layouts_of
+from tenure.replicated._appendix import ALL_LAYOUTS, CLASS_ATTRIBUTES, FIELDS, PROTOCOL, RAISES, UNFILLED, appendix
+from tenure.replicated._fields import layout_of, layouts_of, name_of, unfilled_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable
 
-__all__ = ["OWNER_NAME", "Writer", "dumps", "exception_state", "plain_dumps", "replicated_object"]
+    from tenure.replicated._fields import ClassName
+
+__all__ = [
+    "ATOMS",
+    "OWNER_NAME",
+    "Writer",
+    "appendix_for",
+    "dumps",
+    "exception_state",
+    "plain_dumps",
+    "replicated_object",
+]
 
 
 def import_without_waiting(name: str, *arguments: Any) -> object:
@@ -56,6 +68,19 @@ def dumps(value: object, owner: object = None) -> bytes:
     return Writer(owner).dumps(value)
 
 
+@functools.lru_cache(maxsize=1024)
+def appendix_for(classes: tuple[type, ...], raises: tuple[ClassName, ...] = ()) -> bytes:
+    """Return the appendix of a call or an answer with objects of these classes."""
+    return appendix({FIELDS: layouts_of(classes), ALL_LAYOUTS: bool(classes), RAISES: list(raises)})
+
+
+def appendix_of_state(classes: list[type], *, has_class_attributes: bool) -> bytes:
+    unfilled = {name_of(cls): unfilled_of(cls) for cls in classes if layout_of(cls) is not None}
+    return appendix(
+        {FIELDS: layouts_of(classes), ALL_LAYOUTS: True, UNFILLED: unfilled, CLASS_ATTRIBUTES: has_class_attributes}
+    )
+
+
 class Reducers(dict[type, "Callable[[Any], Any]"]):
     """A dispatch table that learns each class once. Its keys are then the classes of all objects in the pickle."""
 
@@ -80,7 +105,7 @@ class Writer:
         self._owner = owner
 
     @property
-    def classes(self) -> Iterable[type]:
+    def classes(self) -> list[type]:
         """The classes of the objects that were written, without built-in ones and the owner."""
         return [cls for cls in self._reducers if cls is not type(self._owner) or self._is_owner_copied]
 
@@ -100,10 +125,10 @@ class Writer:
             pickler.dump(value)
             if class_attributes:
                 pickler.dump(class_attributes)
-            if self._reducers:
-                self._stream.write(
-                    appendix({FIELDS: layouts_of(self.classes), CLASS_ATTRIBUTES: bool(class_attributes)})
-                )
+            if self._owner is not None:
+                self._stream.write(appendix_of_state(self.classes, has_class_attributes=bool(class_attributes)))
+            elif self._reducers:
+                self._stream.write(appendix_for(tuple(self._reducers)))
             return self._stream.getvalue()  # no copy
         finally:
             self._stream.close()

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from tenure._configuration.members import member_of
 from tenure._configuration.values import Directory, SettingsFile, location_of
+from tenure._core.state_lock import BUSY
 from tenure._docstrings import complete_docstrings
 from tenure.config import as_seconds, checked_config, refuse
 from tenure.coordinator.coordinator import Coordinator
@@ -287,6 +288,10 @@ class AsyncReplicated(Generic[State]):
         member._machine.is_awaited = True
         if not member._calls.announcements.is_ready:
             timeout = await self._left_when_ready_s(timeout)
+        else:
+            result: Result = member.coordinator._try_read(function, timeout=timeout, max_age=max_age)
+            if result is not BUSY:
+                return result
         limit = member._limit_s if timeout is None else timeout
         return await member.coordinator.aio.read(function, timeout=limit, max_age=max_age)
 

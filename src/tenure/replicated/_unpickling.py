@@ -1,21 +1,26 @@
-"""Reads the pickles of `_pickling.py`. It converts dataclasses, and finds classes whose module is being imported."""
+"""Reads the pickles of `_pickling.py`. It converts changed fields, and finds classes whose module is being imported."""
 
 from __future__ import annotations
 
+import builtins
 import contextlib
 import functools
 import io
 import pickle
 import sys
 import time
+import types
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from tenure.replicated._appendix import CLASS_ATTRIBUTES, FIELDS, appendix_of
-from tenure.replicated._fields import Conversion, layout_of
+from tenure.replicated._appendix import ALL_LAYOUTS, CLASS_ATTRIBUTES, FIELDS, UNFILLED, appendix_of
+from tenure.replicated._conversion import Conversion
+from tenure.replicated._fields import AS_LIST, layout_of, unfilled_of
 from tenure.replicated._pickling import OWNER_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from tenure.replicated._fields import ClassName, Layout
 
 __all__ = ["NAMES_A_CLASS", "Reader", "loads"]
 
@@ -27,9 +32,47 @@ USUAL_STEPS: dict[int, Any] = pickle._Unpickler.dispatch
 
 def loads(data: bytes, owner: object = None, waits_for_imports: Callable[[], bool] | None = None) -> Any:
     """Return the value of a pickle. The other arguments are those of `Reader`."""
-    if NAMES_A_CLASS not in data and len(data) < LARGE_BYTES:
-        return pickle.loads(data)
+    if len(data) < LARGE_BYTES:
+        if NAMES_A_CLASS not in data:
+            return pickle.loads(data)
+        if owner is None and needs_no_conversion(appendix_of(data)):
+            try:
+                return loads_if_imported(data)
+            except NotImported:
+                pass
     return Reader(owner, waits_for_imports).loads(data)[0]
+
+
+def needs_no_conversion(more: dict[str, Any]) -> bool:
+    """Whether all classes of a call or an answer have the layouts that its appendix shows."""
+    if ALL_LAYOUTS not in more:
+        return False
+    for (module_name, name), stored in more[FIELDS].items() if FIELDS in more else ():
+        cls = getattr(sys.modules.get(module_name), name, None)
+        if not isinstance(cls, type) or layout_of(cls) != stored:
+            return False
+    return True
+
+
+class NotImported(BaseException):
+    """Ends `loads_if_imported`, so that a `Reader` starts again."""
+
+
+def imported_module(name: str, *_: object) -> object:
+    module = sys.modules.get(name)
+    if module is None or getattr(getattr(module, "__spec__", None), "_initializing", False):
+        raise NotImported
+    return module
+
+
+def plain_loads(data: bytes) -> Any:
+    return pickle.loads(data)
+
+
+# It costs half as much as a `Reader`. pickle uses the `__import__` of the function that calls it.
+loads_if_imported = types.FunctionType(
+    plain_loads.__code__, {"pickle": pickle, "__builtins__": {**vars(builtins), "__import__": imported_module}}
+)
 
 
 class Reader:
@@ -39,7 +82,7 @@ class Reader:
         classes: those that the pickle has named.
     """
 
-    __slots__ = ("_owner", "_waits_for_imports", "classes")
+    __slots__ = ("_layouts", "_owner", "_waits_for_imports", "classes")
 
     def __init__(self, owner: object = None, waits_for_imports: Callable[[], bool] | None = None) -> None:
         """`owner` takes the place of the user's object.
@@ -49,29 +92,52 @@ class Reader:
         """
         self._owner = owner
         self._waits_for_imports = waits_for_imports
+        self._layouts: dict[ClassName, Layout] | None = None  # None: no class lacks its layout
         self.classes: list[type] = []
 
-    def loads(self, data: bytes) -> tuple[Any, Any]:
-        """Return the value, and the class attributes or None."""
+    def loads(self, data: bytes, *, must_be_complete: bool = False) -> tuple[Any, Any]:
+        """Return the value, and the class attributes or None. `must_be_complete` is that of `Conversion`."""
         more, conversions = appendix_of(data), {}
-        for name, stored in more.get(FIELDS, {}).items():
+        layouts, unfilled = more.get(FIELDS, {}), more.get(UNFILLED)
+        for name, stored in layouts.items():
             cls = self.find(*name)
-            if isinstance(cls, type) and layout_of(cls) not in (stored, None):
-                conversions[cls] = Conversion(cls, stored)
-        stream = io.BytesIO(data) if len(data) < LARGE_BYTES else YieldingStream(data)
-        unpickler: Any = ConvertingUnpickler(stream, conversions) if conversions else CompiledUnpickler(stream)
+            if not isinstance(cls, type) or (layout := layout_of(cls)) is None:
+                continue
+            if layout != stored or (unfilled and unfilled[name] != unfilled_of(cls)):
+                lacking = unfilled[name] if unfilled else ()
+                conversions[cls] = Conversion(cls, stored, lacking, must_be_complete=must_be_complete)
+        self._layouts = None if ALL_LAYOUTS in more else layouts
+        if not conversions:
+            try:
+                return self._load(CompiledUnpickler(stream_of(data)), more)
+            except NoLayout:
+                pass
+        return self._load(ConvertingUnpickler(stream_of(data), conversions), more)
+
+    def classes_in(self, data: bytes) -> tuple[type, ...]:
+        """Load a pickle that this process has just written, and return the classes that it names."""
+        self._load(CompiledUnpickler(stream_of(data)), {})
+        return tuple(self.classes)
+
+    def _load(self, unpickler: CompiledUnpickler | ConvertingUnpickler, more: dict[str, Any]) -> tuple[Any, Any]:
         unpickler.reader = self
         return unpickler.load(), unpickler.load() if CLASS_ATTRIBUTES in more else None
+
+    def lacks_layout(self, found: object, name: ClassName) -> bool:
+        """Whether an earlier release may have stored objects of this class by name, without their layout."""
+        if self._layouts is None or name in self._layouts or not isinstance(found, type):
+            return False
+        return (layout := layout_of(found)) is not None and layout[0] != AS_LIST
 
     def find(self, module_name: str, name: str) -> Any:
         """Return the class or function of this name."""
         if (module_name, name) == OWNER_NAME and self._owner is not None:
             return lambda: self._owner
         module = sys.modules.get(module_name)
-        while self._waits_for_imports is not None and is_being_imported(module) and self._waits_for_imports():
+        while self._waits_for_imports is not None and self._waits_for_imports() and is_being_imported(module):
             time.sleep(IMPORT_POLL_S)
-        found: Any = None
-        if module is not None:
+        found: Any = None if module is None else getattr(module, name, None)
+        if found is None and module is not None:
             with contextlib.suppress(AttributeError):
                 found = functools.reduce(getattr, name.split("."), module)
         if found is None:
@@ -86,6 +152,10 @@ def is_being_imported(module: object) -> bool:
     return getattr(getattr(module, "__spec__", None), "_initializing", False)
 
 
+def stream_of(data: bytes) -> Any:
+    return io.BytesIO(data) if len(data) < LARGE_BYTES else YieldingStream(data)
+
+
 class YieldingStream:
     """Its methods are written in Python, which lets other threads run between two frames."""
 
@@ -97,11 +167,17 @@ class YieldingStream:
         return self._read(size)
 
 
+class NoLayout(BaseException):
+    """Ends the compiled unpickler, so that the converting one starts again. It passes the user's own code."""
+
+
 class CompiledUnpickler(pickle.Unpickler):
     reader: Reader
 
     def find_class(self, module: str, name: str) -> Any:
-        return self.reader.find(module, name)
+        if self.reader.lacks_layout(found := self.reader.find(module, name), (module, name)):
+            raise NoLayout
+        return found
 
 
 class ConvertingUnpickler(pickle._Unpickler):
@@ -115,7 +191,9 @@ class ConvertingUnpickler(pickle._Unpickler):
         self._conversions = conversions
 
     def find_class(self, module: str, name: str) -> Any:
-        return self.reader.find(module, name)
+        if self.reader.lacks_layout(found := self.reader.find(module, name), (module, name)):
+            self._conversions.setdefault(found, Conversion(found, None))
+        return found
 
     def _build(self) -> None:
         if (conversion := self._conversions.get(type(self.stack[-2]))) is None:
@@ -127,7 +205,7 @@ class ConvertingUnpickler(pickle._Unpickler):
     def _create(self) -> None:
         """An object without fields has no state to build."""
         USUAL_STEPS[pickle.NEWOBJ[0]](self)
-        if (conversion := self._conversions.get(type(self.stack[-1]))) is not None and not conversion.stored_names:
+        if (conversion := self._conversions.get(type(self.stack[-1]))) is not None and conversion.has_no_state:
             conversion.set_state(self.stack[-1], {})
 
     dispatch: ClassVar[dict[int, Any]] = {

@@ -1,6 +1,8 @@
 """Members that end with their test."""
 
 import asyncio
+import sys
+import types
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
@@ -29,3 +31,21 @@ def call(request):
     if request.param == "blocking":
         return lambda member, *args, **kwargs: member.call(*args, **kwargs)
     return lambda member, *args, **kwargs: asyncio.run(member.aio.call(*args, **kwargs))
+
+
+@pytest.fixture
+def deploy(monkeypatch):
+    """Runs a program anew as the module `service`, as another process would. A change is the old and new text."""
+
+    def run(source, *changes):
+        monkeypatch.setitem(sys.modules, "service", module := types.ModuleType("service"))
+        for old, new in changes:
+            assert old in source
+            source = source.replace(old, new)
+        exec(
+            compile("from tenure.replicated import command, local" + source, "service", "exec", dont_inherit=True),
+            vars(module),
+        )
+        return module
+
+    return run

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import date, timedelta
@@ -14,12 +15,17 @@ from tests.harness.network import Network
 from tests.harness.timing import SHORT_PROMISES, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
+from tenure._host.python.host_core import DELIVER
+from tenure.engine._runtime.outcome import Call
+from tenure.engine._runtime.submissions import REPEATABLE
+from tenure.engine.aio import LoopInbox
 from tenure.errors import (
     Closed,
     CommandFailed,
     InvalidArgument,
     OutcomeUnknown,
     Overloaded,
+    TenureError,
     Timeout,
     TooLarge,
 )
@@ -151,31 +157,49 @@ class Faults:
     """Lets the next proposals of a member end with errors: "late" keeps a request back, "lost" only its answer."""
 
     def __init__(self, member, monkeypatch, *script):
-        self.propose, self.script, self.late = member.engine.propose, list(script), []
+        self.submit, self.script, self.late = member.engine._calls.call, list(script), []
         member.read(left)
-        monkeypatch.setattr(member.engine, "propose", self.blocking)
-        monkeypatch.setattr(member.engine.aio, "propose", self.awaited)
+        submit_async = LoopInbox.submit
 
-    def blocking(self, request, **how):
-        step = self.script.pop(0) if self.script else None
+        def awaited(inbox, calls, call, kind, request, argument, limit_s):
+            if request is None:
+                return submit_async(inbox, calls, call, kind, request, argument, limit_s)
+            (future := inbox.loop.create_future()).set_result(self.blocking(call, kind, request, argument, -1))
+            return future, None
+
+        monkeypatch.setattr(member.engine._calls, "call", self.blocking)
+        monkeypatch.setattr(LoopInbox, "submit", awaited)
+
+    def propose(self, request):
+        return self.submit(Call.WRITE, DELIVER, request, REPEATABLE, -1)
+
+    def blocking(self, call, kind, request, *how):
+        step = self.script.pop(0) if self.script and request is not None else None
         if step is None:
-            return self.propose(request, **how)
+            return self.submit(call, kind, request, *how)
         if callable(step):
             return step(request)
         if step == "lost":
-            self.propose(request, **how)
+            self.propose(request)
         if step == "late":
             self.late.append(request)
         raise OutcomeUnknown("no answer") if isinstance(step, str) else step
-
-    async def awaited(self, request, **how):
-        return self.blocking(request, **how)
 
 
 def test_errors_that_may_pass_do_not_end_a_call_in_doubt(stock, call, monkeypatch):
     Faults(stock, monkeypatch, "lost", Overloaded(), "lost", Timeout())
     assert call(stock, Stock.add, "hat") == 3
     assert stock.read(left) == {"hat": 3}
+
+
+@pytest.mark.parametrize("script", [("lost",), ("late", CommandFailed()), (Timeout(),), ("lost", Closed())])
+def test_no_ending_of_a_call_looks_like_another_answer(stock, call, monkeypatch, script):
+    call(stock, Stock.add, "hat")
+    Faults(stock, monkeypatch, *script)
+    with contextlib.suppress(TenureError):
+        call(stock, Stock.add, "hat")
+    call(stock, Stock.add, "hat")
+    assert not stock.engine.status().notices
 
 
 def test_a_refusal_is_kept_although_the_call_would_succeed_now(stock, call, monkeypatch):

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import collections
-import sys
-import threading
-import types
-
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE
 
 from tenure.errors import CommandFailed
-from tenure.replicated import Replicated
+from tenure.replicated import Replicated, _class_attributes
 
 PROGRAM = """
+import collections, threading
 import itertools
 
 numbers, drawn = itertools.count(), 0
@@ -61,19 +57,8 @@ class Bank(Counting):
 
 
 @pytest.fixture
-def load(monkeypatch):
-    """Runs the program anew, as another process would."""
-
-    def run(*changes):
-        monkeypatch.setitem(sys.modules, "banking", module := types.ModuleType("banking"))
-        vars(module).update(collections=collections, threading=threading)
-        source = "from tenure.replicated import command" + PROGRAM
-        for old, new in changes:
-            source = source.replace(old, new)
-        exec(source, vars(module))
-        return module
-
-    return run
+def load(deploy):
+    return lambda *changes: deploy(PROGRAM, *changes)
 
 
 def state(bank):
@@ -95,7 +80,8 @@ def test_changed_attributes_survive_and_constants_follow_a_deployment(load, tmp_
     with Replicated(cls, tmp_path, config=STABLE) as member:
         assert member.read(state) == ({"ann": 1, "bob": 1}, 2, "bob", *((900, 2) if is_new_process else (500, 1)))
         assert member.read(lambda bank: bank.same is cls.balances)
-    assert "class attribute" not in caplog.text
+    assert "has changed, but" not in caplog.text
+    assert "LIMIT" not in caplog.text
 
 
 def test_a_rollback_resets_them(load, tmp_path):
@@ -140,7 +126,7 @@ def test_a_counter_in_the_module_is_reported_and_a_close_does_not_lose_it(load, 
         cls = load().Bank
         with Replicated(cls, tmp_path, config=STABLE) as member:
             assert member.call(getattr(cls, method)) == runs
-        assert caplog.text.count(f"the global banking.{name} has changed") == runs
+        assert caplog.text.count(f"the global service.{name} has changed") == runs
 
 
 def test_members_that_share_the_class_say_so(load, caplog):
@@ -161,7 +147,7 @@ def test_a_changed_container_of_the_module_is_warned_of_and_survives_a_close(loa
         with Replicated(module.Bank, tmp_path, config=STABLE) as member:
             member.call(module.Bank.issue)
         assert len(module.memo) == runs
-    levels = [one.levelname for one in caplog.records if "global banking.memo has changed" in one.message]
+    levels = [one.levelname for one in caplog.records if "global service.memo has changed" in one.message]
     assert levels == ["WARNING"] * 2, "it may be a cache"
 
 
@@ -197,3 +183,81 @@ def test_a_stored_sentinel_is_reported_and_a_close_does_not_copy_it(load, tmp_pa
         with Replicated(cls, tmp_path, config=STABLE) as member:
             assert member.call(cls.issue)
         assert caplog.text.count("is not FREE") == runs
+
+
+def advice(caplog, what):
+    return [one.message for one in caplog.records if what in one.message]
+
+
+@pytest.mark.parametrize("occasion", ["snapshot", "rollback", "close"])
+def test_an_attribute_that_becomes_state_is_named_once_at_each_start(load, tmp_path, caplog, occasion):
+    cls = load().Bank
+    with Replicated(cls, tmp_path, config=STABLE) as member:
+        for _ in range(2):
+            member.call(cls.pay, "ann")
+            if occasion == "snapshot":
+                member.engine.take_snapshot()
+            if occasion == "rollback":
+                with pytest.raises(CommandFailed):
+                    member.call(cls.pay, "nobody")
+        assert bool(advice(caplog, "Bank.balances")) is (occasion != "close")
+    (message,) = advice(caplog, "Bank.balances")
+    assert 'deployments no longer change it. If no command changes it, make it local: @local("balances")' in message
+    assert "__init__" not in message
+    with Replicated(load().Bank, tmp_path, config=STABLE):
+        assert advice(caplog, "Bank.balances") == [message] * 2, "a restore says so, too"
+
+
+def test_an_attribute_whose_comparison_is_slow_is_named_once(load, tmp_path, caplog, monkeypatch):
+    monkeypatch.setattr(_class_attributes, "SLOW_S", 0)
+    cls = load(("class Bank", "@local('LIMIT')\nclass Bank")).Bank
+    with Replicated(cls, tmp_path, config=STABLE) as member:
+        for _ in range(2):
+            member.call(cls.issue)
+            member.engine.take_snapshot()
+    (message,) = advice(caplog, "Bank.FEES takes")
+    assert '@local("FEES")' in message
+    assert not advice(caplog, "LIMIT")
+
+
+ORDERS = """
+import attrs, dataclasses, functools, itertools, pydantic
+
+numbers = itertools.count(1)
+draw = itertools.count(1).__next__
+
+def new_id():
+    return next(numbers)
+
+ORDER
+
+class Shop:
+    @command
+    def order(self):
+        return Order().id
+"""
+FIELDS = {
+    "dataclass": "@dataclasses.dataclass\nclass Order:\n    id: int = dataclasses.field(default_factory=MAKE)",
+    "attrs": "@attrs.define\nclass Order:\n    id: int = attrs.Factory(MAKE)",
+    "pydantic": "class Order(pydantic.BaseModel):\n    id: int = pydantic.Field(default_factory=MAKE)",
+}
+FACTORIES = [
+    "itertools.count(1).__next__",
+    "functools.partial(next, itertools.count(1))",
+    "(lambda own: lambda: next(own))(itertools.count(1))",
+    "lambda: new_id()",
+    "lambda: draw()",
+]
+
+
+@pytest.mark.parametrize("factory", FACTORIES)
+@pytest.mark.parametrize("library", FIELDS)
+def test_the_counter_behind_a_field_is_reported_and_a_close_does_not_lose_it(
+    deploy, tmp_path, caplog, library, factory
+):
+    for runs in (1, 2):
+        cls = deploy(ORDERS, ("ORDER", FIELDS[library]), ("MAKE", factory)).Shop
+        with Replicated(cls, tmp_path, config=STABLE) as member:
+            assert member.call(cls.order) == runs
+        assert caplog.text.count("has changed, but only Shop") == runs
+    assert "counter behind the field Order.id" in caplog.text or "the global service." in caplog.text

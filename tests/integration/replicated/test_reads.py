@@ -102,6 +102,19 @@ def test_a_thousand_tasks_wait_without_threads_and_cancelled_ones_leave_nothing(
     assert not stock.engine._guarded_machine.changes._tasks
 
 
+def test_an_awaited_read_under_the_lease_needs_no_event_loop(stock):
+    def is_immediate():
+        with pytest.raises((StopIteration, RuntimeError)) as caught:  # without a lease, it asks for the loop
+            stock.aio.read(Pins(0)).send(None)
+        return caught.type is StopIteration
+
+    stock.call(Stock.add, "hat")
+    wait_until(is_immediate)
+    stock.close()
+    with pytest.raises(Closed):
+        asyncio.run(stock.aio.read(Pins(0)))
+
+
 class Defaulting(Stock):
     def __init__(self):
         self.left = collections.defaultdict(int)

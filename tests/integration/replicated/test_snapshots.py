@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import abc
 import gc
+import inspect
+import io
+import operator
 import os
 import shutil
 import subprocess
 import sys
 import threading
+import types
+import typing
 from dataclasses import replace
 
 import pytest
+from sortedcontainers import SortedKeyList
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
 from tests.harness.timing import SHORT_PROMISES, STABLE
@@ -169,13 +176,75 @@ def test_the_check_runs_no_finalizer(tmp_path, cls, made):
         assert ended == []
 
 
-def test_the_check_does_not_set_a_singleton_back(tmp_path):
+def test_the_finalizer_of_the_stand_in_does_not_run_at_the_exit(tmp_path):
+    program = f"""
+from tenure.replicated import Replicated, command
+
+class Counter:
+    def __init__(self):
+        self.count = 0
+    def __del__(self, write=__import__("os").write):
+        write(1, b"%d" % self.count)
+    @command
+    def add(self):
+        self.count += 1
+
+with Replicated(Counter, "data").with_timeout({HANG_S}) as member:
+    member.call(Counter.add)
+    member.engine.take_snapshot(timeout={HANG_S})
+del member
+__import__("gc").collect()
+"""
+    done = subprocess.run(
+        [sys.executable, "-c", program], cwd=tmp_path, capture_output=True, timeout=HANG_S, check=True
+    )
+    assert done.stdout in (b"", b"1"), "only the object itself may be finalized"
+    assert b"Exception ignored" not in done.stderr
+
+
+def team():
+    """pickle needs the player's score to rebuild the ranking, and the ranking to rebuild the player."""
+    player = types.SimpleNamespace(score=1, ranking=SortedKeyList(key=operator.attrgetter("score")))
+    player.ranking.add(player)
+    return player
+
+
+def stream():
+    return io.StringIO("it has a __del__")
+
+
+@pytest.mark.parametrize("made", ["team()", "[stream(), Node()]"])
+def test_a_class_of_a_library_does_not_prevent_the_check(tmp_path, made):
     with Replicated(Maker, tmp_path, config=STABLE) as member:
-        member.call(Maker.make, "vars(Single()).update(n=1) or Single()")
+        member.call(Maker.make, made)
+        with pytest.raises(InvalidArgument, match="cannot be loaded"):
+            member.engine.take_snapshot()
+
+
+@pytest.mark.parametrize("base", [abc.ABC, typing.Generic[typing.AnyStr]])
+def test_a_class_with_an_abstract_or_generic_base_may_store_its_methods(tmp_path, base):
+    cls = types.new_class("Handling", (types.new_class("Base", (base,)), Maker))
+    with Replicated(cls, tmp_path, config=STABLE) as member:
+        member.call(Maker.make, "{'count': self.count}")
+        assert member.engine.take_snapshot()
+    with Replicated(cls, tmp_path, config=STABLE) as member:
+        assert member.read(lambda state: state.made["count"]("hat")) == 2
+
+
+@pytest.mark.parametrize("cls", ["Single", "library.Single"])
+def test_the_check_does_not_set_a_singleton_back_and_says_that_it_is_left_out(tmp_path, monkeypatch, caplog, cls):
+    monkeypatch.setitem(sys.modules, "library", library := types.ModuleType("library"))
+    monkeypatch.setitem(globals(), "library", library)
+    library.__file__ = "site-packages/library.py"
+    exec(inspect.getsource(Single), vars(library))
+    with Replicated(Maker, tmp_path, config=STABLE) as member:
+        member.call(Maker.make, f"vars({cls}()).update(n=1) or {cls}()")
         _, check = member._machine.snapshot_to_check()
-        member.call(Maker.make, "vars(Single()).update(n=2) or Single()")
+        member.call(Maker.make, f"vars({cls}()).update(n=2) or {cls}()")
         check()
         assert member.read(lambda state: state.made.n) == 2
+        member.engine.take_snapshot()
+    assert caplog.text.count("not loaded on trial, since the stored class Single") == 1
 
 
 def test_a_finalizer_of_the_class_itself_does_not_prevent_the_check(tmp_path):

@@ -88,7 +88,7 @@ def run(machine, *work, applied=0):
         guard,
         start=Start(applied, [b"the", b" first"]),
         history=mock.Mock(),
-        rollbacks=Rollbacks(checked, member=1, skip_up_to=0),
+        rollbacks=Rollbacks(checked, lambda *_: None, member=1, skip_up_to=0),
         snapshots=SnapshotTaker(edge, checked, Config(), member=1),
         config=Config(),
         member=1,

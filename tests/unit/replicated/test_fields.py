@@ -1,4 +1,4 @@
-"""Dataclasses that were stored by another version of their class."""
+"""Dataclasses, models and classes of attrs that were stored by another version of their class."""
 
 from __future__ import annotations
 
@@ -6,12 +6,16 @@ import collections
 import dataclasses
 import itertools
 import pickle
+import re
 import sys
 import uuid
 from dataclasses import field
 
+import attrs
+import pydantic
 import pytest
 
+from tenure.replicated import _unpickling
 from tenure.replicated._machine import CallForm
 from tenure.replicated._pickling import dumps
 from tenure.replicated._unpickling import loads
@@ -70,11 +74,22 @@ def test_the_arguments_of_a_logged_call_are_converted_too(define):
     ],
 )
 @pytest.mark.parametrize("form", ["plain", "both"])
-def test_any_other_new_field_is_an_error_that_names_it(define, form, new, why):
+def test_any_other_new_field_stays_unset_with_a_warning_unless_it_may_be_renamed(define, caplog, form, new, why):
     data = dumps(define(form, "name")(name="hat"))
-    define(form, "name", new)
-    with pytest.raises(pickle.UnpicklingError, match=rf"Item\.id, and .*{why}"):
+    define(form, new, "name")
+    item = loads(data)
+    assert (item.name, hasattr(item, "id")) == ("hat", False)
+    assert re.search(rf"Item\.id, and .*{why}", caplog.text)
+    define(form, new)
+    with pytest.raises(pickle.UnpicklingError, match=r"Item\.id, and it may be name under another name"):
         loads(data)
+
+
+def test_a_counter_is_not_advanced_for_a_default(define):
+    data = dumps(define("plain", "name")(name="hat"))
+    later = define("plain", "name", ("id", field(default_factory=itertools.count(1).__next__)))
+    loads(data)
+    assert later(name="coat").id == 1
 
 
 def test_an_older_version_keeps_an_unknown_field_where_it_can(define, caplog):
@@ -99,3 +114,111 @@ def test_a_field_may_become_a_property(define, form):
     data = dumps(define(form, "cents", "total")(cents=30, total=0))
     define(form, "cents", namespace={"total": property(lambda item: 2 * item.cents)})
     assert loads(data).total == 60
+
+
+# ------------------------------------------------------------------------------------------------- pydantic and attrs
+
+LIBRARIES = {
+    "model": ("class Item(pydantic.BaseModel):", "[]"),
+    "frozen model": ("class Item(pydantic.BaseModel, frozen=True):", "pydantic.Field(default_factory=list)"),
+    "dataclass of pydantic": ("@pydantic.dataclasses.dataclass\nclass Item:", "pydantic.Field(default_factory=list)"),
+    "attrs": ("@attrs.define\nclass Item:", "attrs.Factory(list)"),
+    "attrs without slots": ("@attrs.frozen(slots=False)\nclass Item:", "attrs.Factory(list)"),
+    "dataclass": ("@dataclasses.dataclass(slots=True)\nclass Item:", "dataclasses.field(default_factory=list)"),
+}
+# Release 103f9ecf has stored no layout for these classes, and 3dd9f532 none at all.
+WRITERS = pytest.mark.parametrize("write", [dumps, pickle.dumps], ids=["with layouts", "without"])
+
+
+@pytest.fixture
+def written(monkeypatch):
+    def version(head, *lines):
+        namespace = {"__name__": __name__, "attrs": attrs, "pydantic": pydantic, "dataclasses": dataclasses}
+        exec(compile("\n    ".join([head, *lines]), "item", "exec", dont_inherit=True), namespace)
+        monkeypatch.setattr(sys.modules[__name__], "Item", namespace["Item"], raising=False)
+        return namespace["Item"]
+
+    return version
+
+
+@WRITERS
+@pytest.mark.parametrize("library", LIBRARIES)
+def test_an_old_object_equals_a_new_one(written, library, write):
+    head, empty = LIBRARIES[library]
+    former = written(head, "name: str", "cents: int = 0")
+    data = write([former(name="hat", cents=30), former(name="coat")])
+    later = written(head, "name: str", "size: int = 1", f"tags: list = {empty}", "cents: int = 0")
+    hat, coat = loads(data)
+    new = [later(name="hat", cents=30), later(name="coat")]
+    assert ([hat, coat], repr([hat, coat])) == (new, repr(new))
+    assert hat.tags is not coat.tags
+    if isinstance(hat, pydantic.BaseModel):
+        assert (hat.model_dump_json(), hat.model_fields_set) == (new[0].model_dump_json(), {"name", "cents"})
+
+
+@WRITERS
+@pytest.mark.parametrize(
+    "head", ["class Item(pydantic.BaseModel, frozen=True):", "@attrs.frozen(cache_hash=True)\nclass Item:"]
+)
+def test_they_are_converted_before_they_enter_a_set(written, head, write):
+    data = write({written(head, "name: str")(name="hat")})
+    assert written(head, "name: str", "size: int = 1")(name="hat") in loads(data)
+
+
+@WRITERS
+@pytest.mark.parametrize(
+    ("library", "default"),
+    [
+        ("model", "pydantic.Field('1', validate_default=True)"),
+        ("model", "pydantic.Field(default_factory=lambda data: [])"),
+        ("attrs", "attrs.field(default='1', converter=int)"),
+        ("attrs", "attrs.Factory(lambda self: [], takes_self=True)"),
+    ],
+)
+def test_a_default_that_the_library_would_derive_counts_as_none(written, caplog, library, default, write):
+    data = write(written(LIBRARIES[library][0], "name: str")(name="hat"))
+    written(LIBRARIES[library][0], "name: str", f"size: object = {default}")
+    assert not hasattr(loads(data), "size")
+    assert "Item.size, and its library converts or computes its default" in caplog.text
+
+
+@WRITERS
+def test_private_and_extra_attributes_of_a_model_are_kept_and_added(written, write):
+    head = "class Item(pydantic.BaseModel, extra='allow'):"
+    item = written(head, "name: str", "_uses: int = 0")(name="hat", size=3, color="red")
+    item._uses = 7
+    data = write(item)
+    written(head, "name: str", "size: int = 1", "_uses: int = 0", "_notes: list = []", "_lazy: int")
+    item = loads(data)
+    assert (item.model_dump(), item._uses, item._notes) == ({"name": "hat", "size": 3, "color": "red"}, 7, [])
+
+
+@pytest.mark.parametrize(("before", "after"), list(itertools.permutations(["model", "attrs", "dataclass"], 2)))
+def test_a_class_may_move_to_another_library(written, before, after):
+    data = dumps(written(LIBRARIES[before][0], "name: str")(name="hat"))
+    assert written(LIBRARIES[after][0], "name: str", "size: int = 1")(name="hat") == loads(data)
+
+
+def test_objects_without_a_layout_always_load(written, caplog):
+    """Existing directories may hold such objects."""
+    data = pickle.dumps(written("@attrs.define\nclass Item:", "name: str")(name="hat"))
+    written("@attrs.define\nclass Item:", "title: str")
+    assert not hasattr(loads(data), "title")
+    assert "lack the field Item.title" in caplog.text
+
+
+def test_the_nameless_state_of_an_old_attrs_is_left_to_it(written):
+    cls = written("@attrs.define\nclass Item:", "name: str", "cents: int")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(cls, "__getstate__", attrs.astuple)
+        data = pickle.dumps(cls("hat", 30))
+    assert loads(data) == cls("hat", 30)
+
+
+@pytest.mark.parametrize("library", LIBRARIES)
+def test_unchanged_classes_are_not_converted(written, monkeypatch, library):
+    monkeypatch.setattr(_unpickling, "ConvertingUnpickler", None)
+    item = written(LIBRARIES[library][0], "name: str")(name="hat")
+    assert loads(CallForm("add").encode((item,), {}))[1] == (item,) == (loads(dumps(item)),)
+    assert loads(dumps([type(item)], owner := object()), owner) == [type(item)]
+    assert loads(dumps(item, owner), owner) == item

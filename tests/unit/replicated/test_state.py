@@ -254,4 +254,4 @@ def test_no_order_of_copies_runs_a_request_twice_or_exceeds_the_bounds(steps):
                 else:
                     assert found in (FORGOTTEN, answers.get(request))
             assert len(table._slots) <= 3
-            assert sum(len(answer) for *_, answer in table._slots.values() if len(answer) > 256) <= 700
+            assert sum(len(answer) for _, _, answer, _ in table._slots.values() if len(answer) > 256) <= 700

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import sys
 import time
+from functools import partial
 from typing import TYPE_CHECKING
 
 from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
@@ -16,7 +17,7 @@ from tenure._process.fork_gate import get_logger
 from tenure.engine._runtime.events import slice_end_ns
 from tenure.engine._runtime.object_machine import ObjectMachine
 from tenure.engine._runtime.outcome import Code
-from tenure.engine._runtime.rollbacks import is_from_environment
+from tenure.engine._runtime.rollbacks import is_from_environment, summary_of
 from tenure.engine._runtime.starting_state import restore_unless_reached
 from tenure.errors import Refused
 from tenure.machine import Command, WrongAnswer, refusal_to_bytes
@@ -49,7 +50,11 @@ MARK_EVERY_S = 0.4  # a wait for work may also end early, under load
 
 
 class ApplyPump:
-    """Feeds a Python state machine, and takes its snapshots."""
+    """Feeds a Python state machine, and takes its snapshots.
+
+    Attributes:
+        closed_index: the last index of the closing snapshot that was loaded; 0 without one.
+    """
 
     def __init__(
         self,
@@ -76,8 +81,8 @@ class ApplyPump:
         self._snapshots = snapshots
         self._member = member
         self._applied, self._term = start.snapshot_index, 0
-        self._closed_index = start.closed_index
-        self._hashed = max(self._applied, self._closed_index)
+        self.closed_index = start.closed_index
+        self._hashed = max(self._applied, self.closed_index)
         self._next_mark_s = 0.0
         self._limit_ns = round(config.apply_limit_s * 1e9)
         self._singly_to = (
@@ -130,12 +135,10 @@ class ApplyPump:
         """Split entries into batches for `apply`, without the core's own, skipped and already included ones."""
         group: list[Command] = []
         for index, term, kind, data in entries:
-            if kind != ENTRY_NORMAL or data is None or index <= self._closed_index:
+            if kind != ENTRY_NORMAL or data is None or index <= self.closed_index:
                 if kind == ENTRY_HOST and data is not None:
                     self._history.see_host_entry(term, data)
                 continue
-            if term == self._history.other_code_term and self._object is not None:
-                self._history.check_replay(Command(index, term, data), self._object)
             most = 1 if index <= self._singly_to else self._machine.max_batch
             if group and (len(group) >= most or (index - 1) // HASH_EVERY != (group[-1].index - 1) // HASH_EVERY):
                 yield group
@@ -150,6 +153,8 @@ class ApplyPump:
         results: list[object] = [None] * len(entries)
         if first <= (failed := self._rollbacks.undecided_index) <= last and entries[failed - first][3] is None:
             results[failed - first] = self._rollbacks.skipped()
+        if self._object is not None:
+            return self._apply_calls(self._object, entries, results)
         for group in self._groups(entries):
             begin = group[0].index
             self._hash((begin - 1) // HASH_EVERY * HASH_EVERY)
@@ -164,10 +169,69 @@ class ApplyPump:
                 return True
             for command, answer in zip(group, answers, strict=True):
                 results[command.index - first] = told(answer)
-        self._applied, self._term = last, entries[-1][1]
-        self._guard.unlock(last)  # first, so that a caller that has its answer does not wait to read
-        self._edge.applied(last, results)
+        self._finish(entries, results)
         return True
+
+    def _apply_calls(self, machine: ObjectMachine, entries: Sequence[Entry], results: list[object]) -> bool:
+        """The rest of `_apply` for a replicated object. It is one loop, since a small call costs less than a frame."""
+        edge, guard, history, readers = self._edge, self._guard, self._history, self._guard.waiting
+        first, begin_call, limit_ns, next_hash_index = entries[0][0], edge.begin_call, self._limit_ns, 0
+        is_checked = (fallback := self._start.fallback) is not None and first <= fallback.closed.last_index
+        apply_one = partial(self._replay, machine) if is_checked else machine.apply_one
+        for index, term, kind, data in entries:
+            if kind != ENTRY_NORMAL or data is None or index <= self.closed_index:
+                if kind == ENTRY_HOST and data is not None:
+                    history.see_host_entry(term, data)
+                continue
+            if term == history.other_code_term:
+                history.check_replay(Command(index, term, data), machine)
+            if index > next_hash_index or readers:
+                edge.end_call()
+                self._hash(hash_index := (index - 1) // HASH_EVERY * HASH_EVERY)
+                next_hash_index = hash_index + HASH_EVERY
+                if not guard.lock_for_commands(index - 1):
+                    return False
+            begin_call(index, limit_ns)
+            try:
+                results[index - first] = apply_one(index, data)
+            except Refused as refusal:
+                results[index - first] = told(refusal)
+            except BaseException as error:  # noqa: BLE001 - as in `_apply`
+                edge.end_call()
+                guard.was_whole_at(index - 1)
+                if index > first:
+                    edge.applied(index - 1, results[: index - first])
+                self._raised([Command(index, term, data)], error)
+                return True
+        edge.end_call()
+        self._finish(entries, results)
+        return True
+
+    def _replay(self, machine: ObjectMachine, index: int, data: bytes) -> bytes | None:
+        """Apply a command while a closing snapshot has given way to a replay. Load it if the replay goes wrong."""
+        fallback = self._start.fallback
+        if fallback is None or index > fallback.closed.last_index:
+            return machine.apply_one(index, data)
+        try:
+            return fallback.replay(index, data)
+        except Exception as error:  # noqa: BLE001 - whatever the command raises
+            logger.warning(
+                "member %d loads %s after all, since the calls cannot run again as they did (%s)",
+                self._member,
+                fallback.closed.path,
+                summary_of(error),
+                extra={"event": "closing_snapshot_incomplete", "member": self._member, "index": index},
+            )
+        self._edge.end_call()  # a large state may take longer to load than a command may run
+        self._machine.restore(fallback.closed.read())
+        self._start = self._start._replace(closed=fallback.closed, fallback=None)
+        self._hashed = self.closed_index = fallback.closed.last_index
+        return None
+
+    def _finish(self, entries: Sequence[Entry], results: list[object]) -> None:
+        self._applied, self._term = entries[-1][:2]
+        self._guard.unlock(self._applied)  # first, so that a caller that has its answer does not wait to read
+        self._edge.applied(self._applied, results)
 
     def _call(self, group: list[Command]) -> Sequence[object]:
         self._edge.begin_call(group[0].index, self._limit_ns)
@@ -245,14 +309,14 @@ class ApplyPump:
             return False
         if back:
             self._rollbacks.restored()
-        self._applied, self._term, self._hashed = index, term, max(index, self._closed_index)
+        self._applied, self._term, self._hashed = index, term, max(index, self.closed_index)
         self._guard.unlock(index)
         self._edge.applied(index, [])
         return True
 
     def _pieces(self, index: int, term: int) -> Iterable[bytes]:
         """A rollback must not run the calls of the closing snapshot again either."""
-        if self._start.closed is not None and index < self._closed_index:
+        if self._start.closed is not None and index < self.closed_index:
             return self._start.closed.read()
         return self._edge.pieces(index, term) if index else iter(self._start.initial)
 

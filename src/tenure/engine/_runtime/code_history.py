@@ -87,7 +87,8 @@ class CodeHistory:
             logger.warning(
                 "member %d: the code has changed since %s was called at index %d, and the calls from there on run "
                 "with the new code. If they now act differently, kill this process, since a close would store their "
-                "results. Then start the former code and close it in the ordinary way, which takes a snapshot",
+                "results. Then start the former code, and run `tenure snapshot` or engine.take_snapshot() before you "
+                "deploy again",
                 self._member,
                 name,
                 command.index,

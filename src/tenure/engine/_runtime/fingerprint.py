@@ -4,6 +4,8 @@ The walk begins at the class and its bases. It follows what functions name, as f
 functions, classes, modules and constants. Of other modules it takes only names. A constant is an immutable value, or a
 container whose name is in capitals; a name that the code assigns to is none.
 
+Local class attributes are walked last. They count for the fingerprint, but what only they reach is no state.
+
 Equal code has the same fingerprint in every process of one version of Python, whatever its file names and line numbers.
 The walk runs no code of the user: it reads dictionaries, and tests exact types, since a lazy proxy answers for another
 class.
@@ -26,9 +28,9 @@ import types
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
 
-__all__ = ["MAX_ITEMS", "SCALARS", "Reach", "is_special"]
+__all__ = ["MAX_ITEMS", "SCALARS", "Reach", "counter_of", "is_special", "is_users"]
 
 SCALARS = frozenset(
     {type(None), bool, int, float, complex, str, bytes, range, decimal.Decimal, fractions.Fraction, re.Pattern}
@@ -60,6 +62,21 @@ def is_special(name: str) -> bool:
     return name.startswith("_abc_") or (name.startswith("_") and name.endswith("_"))
 
 
+def is_users(module_name: object, root: type) -> bool:
+    """Whether a module is neither of a library nor of Python. The package of the class `root` may be installed."""
+    package = str(module_name).partition(".")[0]
+    if package in ("tenure", root.__module__.partition(".")[0]):
+        return package != "tenure"
+    path = str(getattr(sys.modules.get(str(module_name)), "__dict__", {}).get("__file__"))
+    return package not in sys.stdlib_module_names and "site-packages" not in path and "dist-packages" not in path
+
+
+def counter_of(value: Any) -> object:
+    """Return the `itertools.count` that a value is, or whose `__next__` it is; otherwise None."""
+    counter = value.__self__ if type(value) is types.MethodWrapperType else value
+    return counter if type(counter) is itertools.count else None
+
+
 def nested(code: types.CodeType) -> Iterator[types.CodeType]:
     yield code
     for constant in code.co_consts:
@@ -80,9 +97,11 @@ class Reach:
         assigns_by_text: whether the code calls `setattr` or `delattr`, so that `assigned` is incomplete.
     """
 
-    def __init__(self, machine: object) -> None:
+    def __init__(self, machine: object, local_names: Callable[[type], frozenset[str]] = lambda _: frozenset()) -> None:
+        """`local_names` returns the attributes of a class that are no state."""
         self._root = root = type(machine)
-        self._package = root.__module__.partition(".")[0]
+        self._local_names = local_names
+        self._local_steps: list[Callable[[], None]] = []
         self._seen: dict[int, object] = {}
         self._pending: list[Any] = []
         self._facts: set[str] = set()
@@ -97,18 +116,22 @@ class Reach:
             self._follow(base)
         for name, value in dict(getattr(machine, "__dict__", {})).items():  # collaborators that it was given
             self._bind("self", name, value, reads_constants=False)
+        self._walk()
+        found = list(self.classes), set(self.assigned), set(self.counters), set(self.containers), self.assigns_by_text
+        while self._local_steps:
+            self._local_steps.pop()()
+            self._walk()
+        facts = self._facts.union(fact for name, fact in self._constants if name not in self.assigned)
+        self.fingerprint = int(digest("\n".join(sorted(facts))), 16) or 1
+        self.classes, self.assigned, self.counters, self.containers, self.assigns_by_text = found
+
+    def _walk(self) -> None:
         while self._pending:
             value = self._pending.pop()
             (self._walk_function if type(value) is types.FunctionType else self._walk_class)(value)
-        facts = self._facts.union(fact for name, fact in self._constants if name not in self.assigned)
-        self.fingerprint = int(digest("\n".join(sorted(facts))), 16) or 1
 
     def _is_users(self, module_name: object) -> bool:
-        package = str(module_name).partition(".")[0]
-        if package == "tenure" or package == self._package:
-            return package != "tenure"
-        path = str(getattr(sys.modules.get(str(module_name)), "__dict__", {}).get("__file__"))
-        return package not in sys.stdlib_module_names and "site-packages" not in path and "dist-packages" not in path
+        return is_users(module_name, self._root)
 
     def _follow(self, value: object) -> None:
         if id(value) not in self._seen:
@@ -116,28 +139,35 @@ class Reach:
             self._pending.append(value)
 
     def _walk_class(self, cls: type) -> None:
-        is_users = self._is_users(cls.__module__)
-        if is_users:
+        is_own, local = self._is_users(cls.__module__), self._local_names(cls)
+        if is_own:
             self.classes.append(cls)
-            self._follow_annotations(cls, getattr(sys.modules.get(cls.__module__), "__dict__", {}))
+            namespace = getattr(sys.modules.get(cls.__module__), "__dict__", {})
+            self._follow_annotations(cls, namespace, left_out=local)
+            if local:
+                self._local_steps.append(functools.partial(self._follow_annotations, cls, namespace))
         self._facts.add(f"{cls.__qualname__}({[self._code_of(base) for base in cls.__bases__]})")
         for name, value in dict(vars(cls)).items():
-            if name != "__hash__":  # attrs compiles a number into it that differs between processes
-                self._bind(cls.__qualname__, name, value, reads_constants=is_users and not is_special(name))
+            reads_constants = is_own and not is_special(name)
+            bind = functools.partial(self._bind, cls.__qualname__, name, value, reads_constants=reads_constants)
+            if name in local or (local and name.startswith("__annotat")):  # its name depends on the version of Python
+                self._local_steps.append(bind)
+            elif name != "__hash__":  # attrs compiles a number into it that differs between processes
+                bind()
         if issubclass(cls, enum.Enum):
             self._facts.add(f"{cls.__qualname__}={[self._text(one._value_) for one in cls.__members__.values()]}")
 
     def _walk_function(self, function: types.FunctionType) -> None:
         scope, module = function.__qualname__, function.__globals__
-        is_users = self._is_users(module.get("__name__"))
+        is_own = self._is_users(module.get("__name__"))
         # The machine's own constructor only makes the initial state, which may well differ between members.
-        reads_constants = is_users and all(vars(base).get("__init__") is not function for base in self._root.__mro__)
+        reads_constants = is_own and all(vars(base).get("__init__") is not function for base in self._root.__mro__)
         cells = dict(zip(function.__code__.co_freevars, function.__closure__ or (), strict=True))
         for name, cell in cells.items():
             with contextlib.suppress(ValueError):  # it is empty
                 self._bind(scope, name, cell.cell_contents, reads_constants=reads_constants)
         self._bind(scope, "__wrapped__", vars(function).get("__wrapped__"), reads_constants=False)
-        if not is_users:
+        if not is_own:
             return
         defaults = dict(enumerate(function.__defaults__ or ())) | (function.__kwdefaults__ or {})
         for key, value in defaults.items():
@@ -159,7 +189,7 @@ class Reach:
         if type(home := sys.modules.get(module.get("__name__", ""))) is types.ModuleType:
             stored = {step.argval for step in steps if step.opname == "STORE_GLOBAL"}
             for name in loaded:
-                if type(module[name]) is itertools.count or (name in stored and type(module[name]) is int):
+                if counter_of(module[name]) is not None or (name in stored and type(module[name]) is int):
                     self.counters.add((home, name))
                 elif issubclass(type(module[name]), dict | list | set):
                     self.containers.add((home, name))
@@ -180,10 +210,12 @@ class Reach:
                     if type(module := sys.modules.get(name)) is types.ModuleType and self._is_users(name):
                         yield module
 
-    def _follow_annotations(self, annotated: Any, namespace: Mapping[str, object]) -> None:
+    def _follow_annotations(
+        self, annotated: Any, namespace: Mapping[str, object], left_out: frozenset[str] = frozenset()
+    ) -> None:
         """The classes of a command's arguments may be named nowhere else."""
         try:
-            pending = list(annotated.__annotations__.values())
+            pending = [one for name, one in annotated.__annotations__.items() if name not in left_out]
         except (AttributeError, NameError):  # from Python 3.14 on, this evaluates them
             return
         for one in pending:

@@ -48,6 +48,8 @@ class GuardedMachine:
         lock: readers call their functions through it.
         call_timeout_s: the engine's default time limit.
         changes: is notified when readers are admitted to a state, and when the member has stopped.
+        waiting: for each reader that asks for a turn, when its call began.
+        apply_thread: the id of that thread.
     """
 
     def __init__(
@@ -67,19 +69,19 @@ class GuardedMachine:
         self._slowest_rate = float(1 - config.clock_rate_bound)
         self._sleep: Callable[[float], None] = unpatched("time", "sleep")
         self._unlocked = Notifier()
-        self._waiting: set[float] = set()  # for each reader that asks for a turn, when its call began
+        self.waiting: set[float] = set()
         # Only the apply thread changes these:
         self._newest_index = index  # of all states so far
         self._is_locked = False
         self._next_pause_s = 0.0
-        self._apply_thread = 0
+        self.apply_thread = 0
         self._has_ended = False
 
     # -------------------------------------------------------------------------------------------- the apply thread
 
     def begin_applying(self) -> None:
         """Note that the caller is the apply thread."""
-        self._apply_thread = thread_id()
+        self.apply_thread = thread_id()
 
     def end_applying(self) -> None:
         """The apply thread ends, because the member stops."""
@@ -102,9 +104,13 @@ class GuardedMachine:
         """Keep readers out of the state, which is whole at `index`. Returns False if the engine stopped meanwhile."""
         if index >= self._newest_index:
             self._newest_index = index
-            if self._waiting and now_s() >= self._next_pause_s:
+            if self.waiting and now_s() >= self._next_pause_s:
                 self._pause(index)
         return self._is_locked or self.lock_for_restore()
+
+    def was_whole_at(self, index: int) -> None:
+        """The command after `index` has failed. Readers get no older state."""
+        self._newest_index = max(self._newest_index, index)
 
     def lock_for_restore(self) -> bool:
         """Keep readers out of the state, which may be half changed. Returns False if the engine stopped meanwhile."""
@@ -143,18 +149,16 @@ class GuardedMachine:
             self.changes.notify()
 
     def _pause(self, index: int) -> None:
-        began_s, readers = now_s(), set(self._waiting)
+        began_s, readers = now_s(), set(self.waiting)
         waited_s = began_s - min(readers, default=began_s)
         if waited_s < TURN_S:
             self._next_pause_s = began_s + TURN_S - waited_s
             return
         self.unlock(index)
         until_s = began_s + min(max(waited_s, MIN_PAUSE_S), MAX_PAUSE_S)
-        while not readers.isdisjoint(self._waiting) and now_s() < until_s:
+        while not readers.isdisjoint(self.waiting) and now_s() < until_s:
             self._sleep(POLL_S)
-        self._waiting.difference_update(
-            readers
-        )  # a reader whose loop is blocked must not cause one pause after another
+        self.waiting.difference_update(readers)  # a reader whose loop is blocked must not cause one pause after another
         ended_s = now_s()
         self._next_pause_s = ended_s + max(TURN_S, ended_s - began_s)
 
@@ -167,7 +171,7 @@ class GuardedMachine:
 
     def is_apply_thread(self) -> bool:
         """Whether the caller is one of the machine's own methods."""
-        return thread_id() == self._apply_thread and not self._lifecycle.stopped
+        return thread_id() == self.apply_thread and not self._lifecycle.stopped
 
     def is_changing_it(self) -> bool:
         """Whether the caller is the machine's own `apply` or `restore`."""
@@ -198,13 +202,13 @@ class GuardedMachine:
 
     def stop_waiting(self, since_s: float) -> None:
         """The reader that has waited from `since_s` on needs no turn any more."""
-        self._waiting.discard(since_s)
+        self.waiting.discard(since_s)
 
     def _admits(self, index: int, since_s: float) -> bool:
         """A reader that is not admitted asks for a turn."""
         if self.lock.admits(index):
             return True
-        self._waiting.add(since_s)
+        self.waiting.add(since_s)
         return False
 
 

@@ -48,7 +48,13 @@ class MachineRunner:
     guard: GuardedMachine
 
     def __init__(
-        self, core: HostCore, machine: CheckedMachine, lifecycle: Lifecycle, directory: str, config: Config
+        self,
+        core: HostCore,
+        machine: CheckedMachine,
+        lifecycle: Lifecycle,
+        directory: str,
+        config: Config,
+        note_exception: Callable[[int, str], None],
     ) -> None:
         """Tell the host about the machine. The host must not have started."""
         self._core, self._machine, self._lifecycle = core, machine, lifecycle
@@ -56,7 +62,7 @@ class MachineRunner:
         self._edge = edge = MachineEdge(core)
         self._object = made = machine.machine if isinstance(machine.machine, ObjectMachine) else None
         self._member, self._sync = core.member_id, config.fsync != "never"
-        self._reach = reach_of(machine.machine if made is None else made.owner, self._member)
+        self._reach = reach_of(machine.machine, self._member)
         fingerprint, skip_up_to = 0 if self._reach is None else self._reach.fingerprint, config.skip_failing_up_to
         self._history = CodeHistory(edge, directory, fingerprint, member=self._member, sync=self._sync)
         self._closed = [] if made is None else usable_closing_snapshots(edge, directory)
@@ -67,7 +73,7 @@ class MachineRunner:
             backlog_limit_ns=round(config.call_timeout_s * (1 if made is None else BACKLOG_SHARE) * 1e9),
             has_own_start=made is None,
         )
-        self._rollbacks = Rollbacks(machine, member=self._member, skip_up_to=skip_up_to)
+        self._rollbacks = Rollbacks(machine, note_exception, member=self._member, skip_up_to=skip_up_to)
         self.snapshots = SnapshotTaker(edge, machine, config, member=self._member)
         if skip_up_to > edge.first_index:
             logger.warning(
@@ -81,7 +87,7 @@ class MachineRunner:
     def start(self) -> None:
         """Give the machine its state, and start its thread. The host is already running."""
         made, machine, lifecycle = self._object, self._machine, self._lifecycle
-        if made is not None and self._reach is not None:
+        if made is not None:
             made.open(self._reach, self._member)
             lifecycle.at_end(made.close)
         start = start_machine(machine, self._edge, self._directory, self._closed, sync=self._sync)
@@ -108,13 +114,13 @@ class MachineRunner:
         lifecycle.at_end(guard.changes.notify)
         lifecycle.last_step(
             lifecycle.pump("tenure-apply", pump.run),
-            partial(self._finish, pump, start.closed_index),
+            partial(self._finish, pump),
             needs_reserve=made is not None and self._config.snapshot_every != 0,
         )
 
-    def _finish(self, pump: ApplyPump, loaded_index: int, left_s: Callable[[], float] | None) -> None:
+    def _finish(self, pump: ApplyPump, left_s: Callable[[], float] | None) -> None:
         """The host and the pump have ended, and the directory is still locked. `left_s` is None at a forced stop."""
-        index, term = pump.position
+        (index, term), loaded_index = pump.position, pump.closed_index
         self._history.store_passed(index)
         gauges = self._core.gauges()
         is_sound = self.guard.is_whole and failure_name(gauges["failed"]) is None
@@ -125,13 +131,14 @@ class MachineRunner:
 
     def notices(self) -> tuple[Notice, ...]:
         """Return the problems of the machine."""
-        return (*self._rollbacks.notices(), *self.snapshots.notices())
+        own = () if self._object is None else self._object.notices()
+        return (*self._rollbacks.notices(), *self.snapshots.notices(), *own)
 
 
 def reach_of(machine: object, member: int) -> Reach | None:
     """The walk meets arbitrary objects, and its failure must not keep a member from starting."""
     try:
-        return Reach(machine)
+        return Reach(machine.owner, machine.local_names) if isinstance(machine, ObjectMachine) else Reach(machine)
     except Exception:
         logger.exception("member %d: the code of its state machine has no fingerprint, and counts as changed", member)
         return None

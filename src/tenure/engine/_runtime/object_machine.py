@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure.engine._runtime.fingerprint import Reach
+    from tenure.engine.protocol import Notice
     from tenure.machine import Command
 
-__all__ = ["ObjectMachine"]
+__all__ = ["ApplyOne", "IncompleteState", "ObjectMachine"]
+
+ApplyOne: TypeAlias = "Callable[[int, bytes], bytes | None]"  # given an index and a command, returns the answer
+
+
+class IncompleteState(Exception):
+    """A snapshot can be loaded only without a field that the code now requires."""
 
 
 class ObjectMachine(ABC):
@@ -26,12 +33,24 @@ class ObjectMachine(ABC):
     owner: object
 
     @abstractmethod
-    def open(self, reach: Reach, member_id: int) -> None:
-        """An engine begins to use the machine."""
+    def local_names(self, cls: type) -> frozenset[str]:
+        """Return the attributes of a class that the user has excluded from the state."""
+
+    @abstractmethod
+    def open(self, reach: Reach | None, member_id: int) -> None:
+        """An engine begins to use the machine. `reach` is None if the walk has failed."""
 
     @abstractmethod
     def close(self) -> None:
         """The engine has stopped."""
+
+    @abstractmethod
+    def notices(self) -> tuple[Notice, ...]:
+        """Return the machine's problems. Any thread."""
+
+    @abstractmethod
+    def apply_one(self, index: int, data: bytes) -> bytes | None:
+        """Apply a command, and return its answer."""
 
     @abstractmethod
     def name_of(self, command: Command) -> str | None:
@@ -48,6 +67,14 @@ class ObjectMachine(ABC):
     @abstractmethod
     def closing_snapshot(self, check_time: Callable[[], None]) -> list[bytes] | None:
         """Return a snapshot; None if it would lack state that a replay gives. Calls `check_time` every so often."""
+
+    @abstractmethod
+    def restore_complete(self, pieces: list[bytes]) -> None:
+        """Restore a snapshot, or raise `IncompleteState`."""
+
+    @abstractmethod
+    def replay_towards(self, pieces: list[bytes]) -> ApplyOne:
+        """Return an `apply_one` for the commands that a snapshot includes. It raises if an answer has changed."""
 
     @abstractmethod
     def admitting_readers(self) -> None:

@@ -208,9 +208,9 @@ def given_up(call: Call, diagnosis: str = "") -> TenureError:
 
 
 class Outcomes:
-    """Turns codes into errors for one member. Immutable; any thread may ask."""
+    """Turns codes into errors for one member. Any thread."""
 
-    __slots__ = ("_addresses", "_failure", "_gauges", "_max_command_bytes", "diagnosis")
+    __slots__ = ("_addresses", "_exception", "_failure", "_gauges", "_max_command_bytes", "diagnosis")
 
     def __init__(
         self,
@@ -228,7 +228,12 @@ class Outcomes:
         self._max_command_bytes = max_command_bytes
         self._failure = failure
         self._gauges = gauges
+        self._exception = (0, "")
         self.diagnosis = diagnosis
+
+    def note_exception(self, index: int, description: str) -> None:
+        """Keep what the state machine has raised last, in case the member stops at that command."""
+        self._exception = (index, description)
 
     def error(
         self, call: Call, code: int, leader: int = 0, *, size_bytes: int = 0, index: int = 0, value: bytes | None = None
@@ -287,7 +292,7 @@ class Outcomes:
             case Code.FAILED:
                 cause = self._failure()
                 if cause == StateDiverged.code:
-                    return state_diverged(self._gauges())
+                    return state_diverged(self._gauges(), self._exception)
                 if cause == BegunAnew.code:
                     return begun_anew()
                 if cause == FAILURES[Code.RAISED]:
@@ -308,7 +313,7 @@ class Outcomes:
         if code in REFUSED_FOR_GOOD:
             return InvalidArgument(REFUSED_FOR_GOOD[code], field="change")
         if code == Code.DIVERGED:
-            return state_diverged(self._gauges())
+            return state_diverged(self._gauges(), self._exception)
         if code in (Code.RAISED, Code.STATE_MACHINE_BATCH):
             return command_raised(self._gauges())
         if code == Code.STORAGE_REMOVED:
@@ -364,15 +369,17 @@ def directory_removed(_: Mapping[str, int]) -> MemberFailed:
     )
 
 
-def state_diverged(gauges: Mapping[str, int]) -> StateDiverged:
-    """The error of a member that found its state different from the leader's."""
+def state_diverged(gauges: Mapping[str, int], exception: tuple[int, str] = (0, "")) -> StateDiverged:
+    """The error of a member whose state differs from the leader's. `exception` is as for `Outcomes.note_exception`."""
     index, own, leader = (gauges.get(name, 0) for name in ("diverged_index", "diverged_hash", "leader_hash"))
     if own == leader:
         last = max(index, gauges.get("last_index", 0))
+        here = f" Here, {exception[1]}." if index and exception[0] == index else ""
         return StateDiverged(
             "this member has stopped for good: its state machine and the leader's do not agree on the command at index"
             f" {index}, which made one of them raise an exception: do they run the same code, and can it still apply"
-            " what older code has applied? Start the code that logged the command. If the whole group has stopped and"
+            f" what older code has applied?{here} Start the code that logged the command. A constant that differs"
+            " between processes, such as the host's name, counts as other code. If the whole group has stopped and"
             f" that does not help, start all members once with the setting skip_failing_up_to={last}. That drops the"
             " commands that raise, although they may have been acknowledged",
             index=index,

@@ -13,6 +13,8 @@ from tenure.engine.protocol import Notice
 from tenure.machine import text_of
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from tenure.machine import CheckedMachine, Command
 
 __all__ = ["Rollbacks", "is_from_environment", "summary_of"]
@@ -42,8 +44,12 @@ class Rollbacks:
         undecided_index: the last command that raised, until it is skipped; 0 if none.
     """
 
-    def __init__(self, machine: CheckedMachine, *, member: int, skip_up_to: int) -> None:
+    def __init__(
+        self, machine: CheckedMachine, note_exception: Callable[[int, str], None], *, member: int, skip_up_to: int
+    ) -> None:
+        """`note_exception` is that of `Outcomes`."""
         self._machine = machine
+        self._note_exception = note_exception
         self._member = member
         self._skip_up_to = skip_up_to
         self._name = self._explanation = self._exception_name = ""
@@ -61,7 +67,9 @@ class Rollbacks:
         else:
             self._name, remedy = self._machine.name, "To reject a command, raise Refused before the first change"
         self._exception_name = type(error).__name__
-        self._explanation = f"{self._name} raised {summary_of(error)}. {remedy}"
+        description = f"{self._name} raised {summary_of(error)}"
+        self._explanation = f"{description}. {remedy}"
+        self._note_exception(command.index, description)
         self.undecided_index, self._began_s = command.index, now_s()
         logger.error(
             "member %d: %s raised an exception for the command at index %d; all members skip it, unless a leader "

@@ -2,7 +2,8 @@
 
 That is the last snapshot, or else the initial state that the directory has stored. Without either, the object must be
 new: a directory of an earlier release has no initial state, and a machine without snapshots cannot be reset. A
-replicated object starts from the state that it had at a close, if that is later and can be loaded.
+replicated object starts from the state that it had at a close, if that is later and can be loaded. If its objects lack
+a field that the code now requires, a replay comes first, since the new code may set that field.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from tenure._process.fork_gate import get_logger
 from tenure.config import refuse
 from tenure.engine._directory import closing_snapshots, initial_state_file
+from tenure.engine._runtime.object_machine import IncompleteState, ObjectMachine
 from tenure.engine._runtime.rollbacks import summary_of
 from tenure.errors import StorageError
 
@@ -23,13 +25,21 @@ if TYPE_CHECKING:
 
     from tenure._host.python.machine_edge import MachineEdge
     from tenure.engine._directory.closing_snapshots import ClosingSnapshot
+    from tenure.engine._runtime.object_machine import ApplyOne
     from tenure.machine import CheckedMachine
 
-__all__ = ["Start", "restore_unless_reached", "start_machine", "usable_closing_snapshots"]
+__all__ = ["Fallback", "Start", "restore_unless_reached", "start_machine", "usable_closing_snapshots"]
 
 logger = get_logger("tenure.engine")
 
 started: weakref.WeakValueDictionary[int, object] = weakref.WeakValueDictionary()  # by id: they need not be hashable
+
+
+class Fallback(NamedTuple):
+    """A closing snapshot that has given way to a replay. It is loaded after all if `replay` raises."""
+
+    closed: ClosingSnapshot
+    replay: ApplyOne
 
 
 class Start(NamedTuple):
@@ -39,11 +49,13 @@ class Start(NamedTuple):
         snapshot_index: the host hands out the entries after this index.
         initial: if that index is 0, the snapshot to which a rollback returns.
         closed: the closing snapshot that was loaded. The entries that it includes are not applied again.
+        fallback: a later one, whose objects lack a field.
     """
 
     snapshot_index: int
     initial: list[bytes]
     closed: ClosingSnapshot | None = None
+    fallback: Fallback | None = None
 
     @property
     def closed_index(self) -> int:
@@ -75,7 +87,9 @@ def start_machine(
         initial = reset_to_initial_state(machine, edge, directory, is_reused=is_reused, sync=sync)
     elif is_reused and not machine.dumps:
         warn_of_reuse(machine, "it cannot be reset without snapshot and restore")
-    loaded = next((one for one in closed if is_loaded(machine, one)), None)
+    loaded, fallback = (
+        load_newest(machine.machine, closed) if isinstance(machine.machine, ObjectMachine) else (None, None)
+    )
     if loaded is None and edge.first_index:
         with refusing(f"restore raised an exception for the snapshot at index {edge.first_index}:"):
             restore_unless_reached(machine, edge.first_pieces)
@@ -83,7 +97,7 @@ def start_machine(
         machine.restore(initial)
     with contextlib.suppress(TypeError):  # its `__slots__` allow no weak reference
         started[id(machine.machine)] = machine.machine
-    return Start(edge.first_index, initial, loaded)
+    return Start(edge.first_index, initial, loaded, fallback)
 
 
 def reset_to_initial_state(
@@ -119,18 +133,27 @@ def restore_unless_reached(machine: CheckedMachine, pieces: Callable[[], Iterabl
         raise
 
 
-def is_loaded(machine: CheckedMachine, closed: ClosingSnapshot) -> bool:
-    try:
-        machine.restore(closed.read())
-    except Exception as error:  # noqa: BLE001 - as after a deployment was undone
-        logger.warning(
-            "%s cannot be loaded (%s), so the member starts from an earlier state, and runs the later calls again",
-            closed.path,
-            summary_of(error),
-            extra={"event": "closing_snapshot_unreadable"},
-        )
-        return False
-    return True
+def load_newest(
+    machine: ObjectMachine, closed: Sequence[ClosingSnapshot]
+) -> tuple[ClosingSnapshot | None, Fallback | None]:
+    """Load the first snapshot that is complete. Returns it, and the first one before it that only lacks a field."""
+    fallback = None
+    for one in closed:
+        pieces = []
+        try:
+            machine.restore_complete(pieces := one.read())
+        except Exception as error:  # noqa: BLE001 - as after a deployment was undone
+            logger.warning(
+                "%s cannot be loaded (%s), so the member starts from an earlier state, and runs the later calls again",
+                one.path,
+                summary_of(error),
+                extra={"event": "closing_snapshot_unreadable"},
+            )
+            if fallback is None and isinstance(error, IncompleteState):
+                fallback = Fallback(one, machine.replay_towards(pieces))
+        else:
+            return one, fallback
+    return None, fallback
 
 
 @contextlib.contextmanager

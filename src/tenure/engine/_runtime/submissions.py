@@ -40,6 +40,7 @@ class Submissions:
         retry_s: how long to wait before retrying after a temporary refusal.
         check: raises `Closed` or `ForkedProcess` if the engine cannot be used.
         diagnosis: returns what keeps calls from being answered, as a suffix for an error message.
+        note_exception: see `Outcomes`.
         try_local_read: the compiled fence.
         wake: makes the host take what was posted.
     """
@@ -53,6 +54,7 @@ class Submissions:
         self._outcomes = outcomes
         self.check = lifecycle.check
         self.diagnosis = outcomes.diagnosis
+        self.note_exception = outcomes.note_exception
         self.call_timeout_s = config.call_timeout_s
         self.attempt_s = config.election_timeout_s
         self.retry_s = config.tick_s

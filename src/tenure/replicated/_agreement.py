@@ -1,0 +1,41 @@
+"""`Agreement`: reports that this member has answered a call differently than its caller was told. It stops nothing."""
+
+from __future__ import annotations
+
+from tenure._process.fork_gate import get_logger
+from tenure.engine.protocol import Notice
+
+__all__ = ["Agreement"]
+
+logger = get_logger("tenure.replicated")
+
+
+class Agreement:
+    """The apply thread reports. Any thread may read `notices`.
+
+    Attributes:
+        member_id: for the messages.
+        is_strict: a difference raises, since the replay that has caused it can be given up.
+        notices: of the first difference. It stays until a restart.
+    """
+
+    def __init__(self, class_name: str) -> None:
+        self._class_name = class_name
+        self.member_id = 0
+        self.is_strict = False
+        self.notices: tuple[Notice, ...] = ()
+
+    def report(self, index: int, name: str | None) -> None:
+        """The answer at `index` differs. `name` is its command, or None if the answer is from a snapshot."""
+        call = f"the call at index {index}" if name is None else f"{self._class_name}.{name} at index {index}"
+        if self.is_strict:
+            raise ValueError(f"{call} has another answer than its caller got")
+        if self.notices:
+            return
+        message = (
+            f"member {self.member_id}: {call} has another answer here than its caller got, so this member's state may "
+            "differ. Either the code or a constant has changed since, or a command depends on something outside the "
+            'state, such as a global or a clock. See "When answers differ" in docs/engine.md before you close it'
+        )
+        self.notices = (Notice("answers_differ", (self.member_id,), message),)
+        logger.error("%s", message, extra={"event": "answers_differ", "member": self.member_id, "index": index})

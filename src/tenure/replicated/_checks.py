@@ -1,0 +1,65 @@
+"""A request's number carries a *check* of the answer that its caller got for the slot's previous request.
+
+    number = MARK | count << CHECK_BITS | check;  check = 22 bits of a CRC, then 2 for the kind of answer; 0 = unknown
+
+A number need only grow within its slot, so earlier releases just see a large one. Their own numbers count from 1.
+"""
+
+from __future__ import annotations
+
+import itertools
+import pickletools
+from zlib import crc32
+
+from tenure.replicated._outcomes import EXCEPTION, REFUSAL, RESULT
+
+__all__ = ["FIRST_NUMBER", "check_of", "contradicts", "differs", "next_number"]
+
+# These are a format: members of different releases compare their checks.
+FIRST_NUMBER = MARK = 1 << 63
+CHECK_BITS = 24
+CHECK_MASK, KIND_MASK = (1 << CHECK_BITS) - 1, 3
+KINDS = {RESULT: 1, REFUSAL: 2, EXCEPTION: 3}  # a blanked or cancelled answer has none
+MAX_BYTES = 256  # of a larger result, only the kind is compared
+
+FRAMING = frozenset({"PROTO", "FRAME", "MEMOIZE", "STOP"})
+SCALAR_OPCODES = frozenset({"NONE", "NEWTRUE", "NEWFALSE", "BININT", "BININT1", "BININT2", "LONG1", "BINFLOAT"}).union(
+    {"SHORT_BINUNICODE", "SHORT_BINBYTES"}
+)
+
+
+def check_of(answer: bytes) -> int:
+    """Describe an answer, which is empty if it is unknown."""
+    kind = KINDS.get(answer[0], 0) if answer else 0
+    return crc32(answer) << 2 & CHECK_MASK | 1 if kind == 1 and len(answer) <= MAX_BYTES else kind
+
+
+def next_number(number: int, answer: bytes) -> int:
+    """Return the number of the request after one that got `answer`."""
+    return (number | CHECK_MASK) + 1 | check_of(answer)
+
+
+def contradicts(number: int, last_number: int, last_answer: bytes) -> bool:
+    """Whether a request shows that its caller got another answer than this member has for the slot's last request."""
+    check = number & CHECK_MASK
+    if check == check_of(last_answer) or number < MARK:
+        return False
+    is_next = number >> CHECK_BITS == (last_number >> CHECK_BITS) + 1  # a call that timed out leaves a gap
+    return is_next and differs(check, last_answer)
+
+
+def differs(check: int, answer: bytes) -> bool:
+    """Whether an answer certainly differs from the one that `check` describes."""
+    own = check_of(answer)
+    if own == check or not own or not check:
+        return False
+    return own & KIND_MASK != check & KIND_MASK or is_scalar(answer)
+
+
+def is_scalar(result: bytes) -> bool:
+    """Whether all equal results have this same pickle. Equal sets and tuples do not, nor does NaN. It loads nothing."""
+    if len(result) > MAX_BYTES:
+        return False
+    steps = ((opcode.name, value) for opcode, value, _ in pickletools.genops(result) if opcode.name not in FRAMING)
+    (name, value), *rest = itertools.islice(steps, 2)
+    return not rest and name in SCALAR_OPCODES and value == value

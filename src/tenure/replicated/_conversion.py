@@ -1,0 +1,159 @@
+"""`Conversion`: loads the objects of a class whose fields have changed since they were stored.
+
+Values keep their names, and a new field gets its default. A field without one stays unset, so that a command can set
+it. Where an earlier release has stored no layout, each object shows by its names what it lacks.
+"""
+
+from __future__ import annotations
+
+import copy
+import functools
+import inspect
+import pickle
+import types
+from collections.abc import Collection
+from dataclasses import MISSING
+from typing import TYPE_CHECKING, Any
+
+from tenure._process.fork_gate import get_logger
+from tenure.replicated._fields import AS_LIST, BY_LIBRARY, FIELDS_SET, fields_of, is_model, layout_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from tenure.replicated._fields import Field, Layout
+
+__all__ = ["Conversion", "MissingField"]
+
+logger = get_logger("tenure.replicated")
+
+PRIVATE, EXTRA = "__pydantic_private__", "__pydantic_extra__"
+
+
+class MissingField(pickle.UnpicklingError):
+    """A new field has no default, and the reader was asked for complete objects."""
+
+
+class Conversion:
+    """Sets the state of the stored objects of one class.
+
+    Attributes:
+        has_no_state: the stored class had no fields, so pickle sets no state.
+    """
+
+    def __init__(
+        self, cls: type, stored: Layout | None, unfilled: Iterable[str] = (), *, must_be_complete: bool = False
+    ) -> None:
+        """`stored` is None if the layout is unknown. The objects may also lack the stored fields in `unfilled`."""
+        self._cls = cls
+        self._stored_form, self._stored_names = (None, ()) if stored is None else (stored[0], stored[1:])
+        self._is_by_library = (layout_of(cls) or ())[:1] == (BY_LIBRARY,)
+        self._must_be_complete = must_be_complete
+        self.has_no_state = stored is not None and not self._stored_names and self._stored_form != BY_LIBRARY
+        self._slots = {
+            name for base in cls.__mro__ for name, one in vars(base).items() if type(one) is types.MemberDescriptorType
+        }
+        fields = fields_of(cls) or []
+        self._names = [field.name for field in fields]
+        self._new = set() if stored is None else set(self._names).difference(self._stored_names)
+        self._gone = [name for name in self._stored_names if name not in self._names]
+        if stored is None:  # a dataclass keeps a constant default in the class, where old objects find it
+            self._to_fill = [one for one in fields if inspect.getattr_static(cls, one.name, cls) is not one.default]
+        else:
+            self._to_fill = [one for one in fields if one.name in self._new or one.name in unfilled]
+        self._defaults: dict[str, Callable[[], object] | None] = {}
+        self._is_model = is_model(cls)
+        self._keeps_other_names = self._is_model or (bool(cls.__dictoffset__) and not self._is_by_library)
+
+    def set_state(self, instance: Any, state: Any) -> None:
+        """Raises `UnpicklingError` if a field may have been renamed."""
+        if self._is_by_library and self._stored_form in (None, BY_LIBRARY) and isinstance(state, tuple):
+            instance.__setstate__(state)  # attrs has stored no names before its version 22.2
+            return
+        values = self._values_of(state)
+        if self._gone and not self._keeps_other_names:
+            self._drop(values)
+        for field in self._to_fill:
+            if field.name not in values and (make := self._default_of(field)) is not None:
+                values[field.name] = make()
+        values = {name: values[name] for name in self._names if name in values} | values  # in the order of a new object
+        if self._is_by_library:
+            instance.__setstate__(self._model_state(values, state) if self._is_model else values)
+            return
+        for name, value in values.items():
+            if name in self._slots or not self._cls.__dictoffset__:
+                object.__setattr__(instance, name, value)
+            else:  # as pickle does, since a property may have taken the name
+                vars(instance)[name] = value
+
+    def _values_of(self, state: Any) -> dict[str, Any]:
+        if self._stored_form == AS_LIST:
+            return dict(zip(self._stored_names, state, strict=True))
+        if isinstance(state, tuple):  # the dictionary, and the slots
+            return {**(state[0] or {}), **state[1]}
+        if FIELDS_SET not in state:
+            return dict(state)
+        declared = {name: value for name, value in (state.get(EXTRA) or {}).items() if name in self._names}
+        return {**declared, **state["__dict__"], **(state.get(PRIVATE) or {})}
+
+    def _model_state(self, values: dict[str, Any], state: Any) -> dict[str, Any]:
+        was_model = isinstance(state, dict) and FIELDS_SET in state
+        stored: dict[str, Any] = state if was_model else {FIELDS_SET: set(self._stored_names)}
+        names = [*getattr(self._cls, "__private_attributes__", ()), *(stored.get(PRIVATE) or ())]
+        private = {name: values.pop(name) for name in names if name in values}
+        extra = stored.get(EXTRA) and {name: one for name, one in stored[EXTRA].items() if name not in self._names}
+        return {**stored, "__dict__": values, PRIVATE: private if names else None, EXTRA: extra}
+
+    def _drop(self, values: dict[str, object]) -> None:
+        if self._new:
+            raise self._renamed(min(self._new))
+        warn_once(self._cls, f"has no field {', '.join(self._gone)} here, so the stored values are dropped")
+        for name in self._gone:
+            values.pop(name, None)
+
+    def _default_of(self, field: Field) -> Callable[[], object] | None:
+        if field.name not in self._defaults:
+            make, why = default_of(field)
+            if make is None:
+                self._report(field, why)
+            self._defaults[field.name] = make
+        return self._defaults[field.name]
+
+    def _report(self, field: Field, why: str) -> None:
+        name, is_new = f"{self._cls.__qualname__}.{field.name}", field.name in self._new
+        if is_new and self._gone:
+            raise self._renamed(field.name)
+        if is_new and self._must_be_complete:
+            raise MissingField(f"stored objects lack the field {name}, and {why}")
+        if is_new or field.is_in_init:
+            warn_once(
+                self._cls,
+                f"has stored objects that lack the field {name}, and {why}. They are loaded without it: set it by a "
+                "command, or give it a constant or an empty container as its default",
+            )
+
+    def _renamed(self, name: str) -> pickle.UnpicklingError:
+        return pickle.UnpicklingError(
+            f"stored objects lack the field {self._cls.__qualname__}.{name}, and it may be {self._gone[0]} under "
+            "another name: keep the former field beside the new one, or give the class a method __setstate__"
+        )
+
+
+def default_of(field: Field) -> tuple[Callable[[], object] | None, str]:
+    """Return what makes a field's default, or else None and the reason. Every member must fill in the same value."""
+    if field.default is MISSING and field.factory is MISSING:
+        return None, "it has no default"
+    if field.is_derived:
+        return None, "its library converts or computes its default"
+    if field.factory is MISSING:
+        is_mutable = type(field.default).__hash__ is None  # pydantic allows `= []`, and copies it
+        return functools.partial(copy.deepcopy, field.default) if is_mutable else lambda: field.default, ""
+    is_counter = type(field.factory) is types.MethodWrapperType  # a sample would advance it
+    if is_counter or not isinstance(sample := field.factory(), Collection) or len(sample) != 0:
+        return None, "its default_factory makes no empty container"
+    return field.factory, ""
+
+
+@functools.lru_cache(maxsize=1024)
+def warn_once(cls: type, what: str) -> None:
+    logger.warning("%s %s", cls.__qualname__, what, extra={"event": "fields_changed"})

@@ -1,0 +1,61 @@
+"""Finds the `itertools.count` behind a field's `default_factory`. No snapshot has it, so its numbers would repeat."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import types
+from typing import TYPE_CHECKING, Any
+
+from tenure.engine._runtime.fingerprint import counter_of, is_users
+from tenure.replicated._fields import fields_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+__all__ = ["FieldCounter", "field_counters"]
+
+MAX_DEPTH = 4
+
+
+class FieldCounter:
+    """Has the counter as an attribute, as a module would."""
+
+    def __init__(self, field: str, counter: object) -> None:
+        self.field = field
+        self.counter = counter
+
+
+def field_counters(classes: Iterable[type], root: type, known: Iterable[object]) -> list[FieldCounter]:
+    """Return the counters of the classes' fields, except those among the values in `known`."""
+    seen, found = {id(counter_of(value)) for value in known}, []
+    for cls in classes:
+        fields = None
+        with contextlib.suppress(Exception):  # an odd class must not keep a member from starting
+            fields = fields_of(cls)
+        for field in fields or ():
+            for counter in counters_behind(field.factory, root):
+                if id(counter) not in seen:
+                    seen.add(id(counter))
+                    found.append(FieldCounter(f"{cls.__qualname__}.{field.name}", counter))
+    return found
+
+
+def counters_behind(value: Any, root: type, depth: int = 0) -> Iterator[object]:
+    """Like `Reach`, it runs no code of the user."""
+    if (counter := counter_of(value)) is not None:
+        yield counter
+    elif depth < MAX_DEPTH:
+        for part in parts_of(value, root):
+            yield from counters_behind(part, root, depth + 1)
+
+
+def parts_of(value: Any, root: type) -> Iterator[object]:
+    if type(value) is functools.partial:
+        yield from (value.func, *value.args, *value.keywords.values())
+    elif type(value) is types.FunctionType and is_users(value.__globals__.get("__name__"), root):
+        yield from (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
+        yield from (value.__globals__.get(name) for name in value.__code__.co_names)
+        for cell in value.__closure__ or ():
+            with contextlib.suppress(ValueError):  # it is empty
+                yield cell.cell_contents

@@ -1,0 +1,53 @@
+"""`local`: the class attributes that the user excludes from the state."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TypeVar
+
+from tenure.config import refuse
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["local", "local_names"]
+
+Class = TypeVar("Class", bound=type)
+
+MARK = "__tenure_local__"  # its value is the names
+
+
+def local(*names: str) -> Callable[[Class], Class]:
+    """Mark attributes of a class as not state, such as a connection, a list of listeners or a large constant.
+
+    A local attribute is never pickled, compared, reset or restored. Subclasses inherit the names. A command may read a
+    local constant, but must not change a local value or call a listener.
+
+    Args:
+        *names: attributes of the class or of its bases. A member refuses an object that has such an attribute itself.
+
+    Raises:
+        InvalidArgument: an argument is not the name of an attribute.
+    """
+    given: tuple[object, ...] = names  # a bare `@local` passes the class
+    for name in given:
+        if not isinstance(name, str) or not name.isidentifier():
+            raise refuse("names", f'{name!r} is not the name of an attribute: write @local("listeners", "TAX")')
+
+    def mark(cls: Class) -> Class:
+        if not isinstance(cls, type):
+            raise refuse("names", f"{cls!r} is not a class: write @local(...) above the class that has the attributes")
+        setattr(cls, MARK, frozenset(stored_name(cls, name) for name in names).union(vars(cls).get(MARK, ())))
+        return cls
+
+    return mark
+
+
+def stored_name(cls: type, name: str) -> str:
+    """Python puts the class's name before a private one."""
+    return f"_{cls.__name__.lstrip('_')}{name}" if name.startswith("__") and not name.endswith("__") else name
+
+
+def local_names(cls: type, root: type) -> frozenset[str]:
+    """Return the local attributes of a class. The replicated class `root` decides for its bases, too."""
+    deciding = root if cls in root.__mro__ else cls
+    return frozenset(name for base in deciding.__mro__ for name in vars(base).get(MARK, ()))

@@ -1,0 +1,121 @@
+"""`Trial`: loads a snapshot once before it replaces the log, since pickle writes more than it can read.
+
+The copy must not touch live objects. So a *stand-in* of the same class takes the place of the user's object, and a
+state with a finalizer or a singleton is not copied.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import copyreg
+import functools
+import inspect
+import sys
+import types
+from typing import TYPE_CHECKING, Any
+
+from tenure._process.fork_gate import get_logger
+from tenure.engine._runtime.fingerprint import is_users
+from tenure.replicated._unpickling import Reader, loads
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+__all__ = ["Trial"]
+
+logger = get_logger("tenure.replicated")
+
+
+class Trial:
+    """The apply thread calls `check_of`. Any thread may call its result, but only one at a time."""
+
+    def __init__(self, root: type, initial_values: bytes, initial_classes: list[type]) -> None:
+        """`initial_values` is a pickle of the attributes of a new object of the class `root`."""
+        self._root = root
+        self._initial_values = initial_values
+        self._initial_classes = initial_classes
+        self._stand_in: object = None
+        self._has_reported = False
+
+    def check_of(self, data: bytes, classes: list[type]) -> Callable[[], None]:
+        """Return a function that raises if a start could not load a state with objects of these classes."""
+        for cls in (*classes, *self._initial_classes):
+            if (why := obstacle_in(cls, self._root)) is not None:
+                self._report(cls, why)
+                return functools.partial(check_constructors, classes)
+        return lambda: self.load(data)
+
+    def _report(self, cls: type, why: str) -> None:
+        if not self._has_reported:
+            self._has_reported = True
+            logger.warning(
+                "the snapshots of %s are not loaded on trial, since the stored class %s %s. So a snapshot that pickle "
+                "cannot load replaces the log: test a restart from one, or keep that class out of the state",
+                self._root.__name__,
+                cls.__qualname__,
+                why,
+                extra={"event": "snapshot_not_checked"},
+            )
+
+    def load(self, data: bytes) -> None:
+        """Load a state, and discard it."""
+        if self._stand_in is None:
+            self._stand_in = new_stand_in(self._root)
+        try:
+            with contextlib.suppress(Exception):  # as at a start, where `__init__` has run
+                vars(self._stand_in).update(loads(self._initial_values, self._stand_in))
+            Reader(self._stand_in).loads(data)
+        finally:
+            vars(self._stand_in).clear()
+
+
+def new_stand_in(cls: type) -> object:
+    """If the class has a `__del__`, the empty object is never freed, not even at the exit."""
+    stand_in: object = object.__new__(cls)
+    if hasattr(cls, "__del__"):
+        import ctypes
+
+        ctypes.pythonapi.Py_IncRef(ctypes.py_object(stand_in))
+    return stand_in
+
+
+@functools.lru_cache(maxsize=1024)
+def obstacle_in(cls: Any, root: type) -> str | None:
+    """Say why a copy of the class's objects may touch live ones; None if it does not."""
+    if hasattr(cls, "__del__") and is_users(module_of(cls, "__del__"), root):
+        return "has its own __del__"
+    if not may_reuse_objects(cls):
+        return None
+    if is_users(module_of(cls, "__new__"), root):
+        return "has its own __new__"
+    with contextlib.suppress(Exception):  # it needs arguments
+        if cls.__new__(cls) is cls.__new__(cls):
+            return "is a singleton"  # pickle would set the live object back
+    return None
+
+
+def module_of(cls: type, method: str) -> str:
+    """Return the module of the class that defines a method."""
+    return next((base for base in cls.__mro__ if method in vars(base)), object).__module__
+
+
+def may_reuse_objects(cls: type) -> bool:
+    """Whether its `__new__` is written in Python, and not by Python's own library."""
+    new: object = cls.__new__
+    if not isinstance(new, types.FunctionType) or issubclass(cls, tuple):
+        return False
+    return str(new.__module__).partition(".")[0] not in sys.stdlib_module_names
+
+
+def check_constructors(classes: Iterable[type]) -> None:
+    """Raise if pickle cannot call a class's own `__new__`. This much can be checked without making a copy."""
+    for cls in classes:
+        pickles_itself = any(
+            getattr(cls, name, None) is not getattr(object, name, None)
+            for name in ("__reduce_ex__", "__reduce__", "__getnewargs__", "__getnewargs_ex__")
+        )
+        if may_reuse_objects(cls) and not pickles_itself and cls not in copyreg.dispatch_table:
+            try:
+                inspect.signature(cls.__new__).bind(cls)
+            except TypeError as error:
+                raise TypeError(f"{cls.__qualname__}.__new__ needs __getnewargs__: {error}") from None

@@ -1,0 +1,74 @@
+"""Members and replays check each other's answers."""
+
+from __future__ import annotations
+
+import json
+import urllib.request
+
+import pytest
+from tests.harness.ports import free_addresses
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
+
+from tenure.replicated import Replicated
+
+from .stock import Stock, left
+
+PROGRAM = """
+import dataclasses
+
+@dataclasses.dataclass(frozen=True)
+class Policy:
+    most: int
+
+POLICY = Policy(most=5000)
+
+class Bank:
+    def __init__(self):
+        self.balance = 0
+
+    @command(raises=ValueError)
+    def deposit(self, amount):
+        if amount > POLICY.most:
+            raise ValueError("too much")
+        self.balance += amount
+"""
+
+
+def codes(member):
+    return [notice.code for notice in member.engine.status().notices]
+
+
+def test_a_member_that_differs_says_so_once_and_goes_on(three, call, caplog):
+    for member in three.replicas.values():
+        member.read(left)
+    three.replicas[3].read(lambda state: state.left.update(hat=100))
+    assert call(three.replicas[2], Stock.add, "hat") == 3
+    index = three.engines[2].applied_index
+    call(three.replicas[2], Stock.keep, 1)
+    for _ in range(3):
+        call(three.replicas[2], Stock.add, "hat")
+    assert [three.replicas[id].read(left)["hat"] for id in (1, 2, 3)] == [6, 6, 104]
+    assert [codes(three.replicas[id]) for id in (1, 2, 3)] == [[], [], ["answers_differ"]]
+    (record,) = [one for one in caplog.records if getattr(one, "event", None) == "answers_differ"]
+    assert record.levelname == "ERROR"
+    assert record.message.startswith(f"member 3: Stock.add at index {index} has another answer here")
+    three.stop(3)
+    three.start(3)
+    three.replicas[3].read(left)
+    assert codes(three.replicas[3]) == []
+
+
+@pytest.mark.parametrize("most", ["5000", "500"])
+def test_a_replay_that_takes_an_exception_for_the_answer_is_reported_and_stays_healthy(deploy, tmp_path, most):
+    cls = deploy(PROGRAM).Bank
+    member = Replicated(cls, tmp_path, config=STABLE)
+    for _ in range(3):
+        member.call(cls.deposit, 1000)
+    member.close(graceful=False)
+    admin = free_addresses([1])[1]
+    with Replicated(deploy(PROGRAM, ("5000", most)).Bank, tmp_path, config=STABLE, admin=admin) as member:
+        assert member.read(lambda bank: bank.balance) == (3000 if most == "5000" else 0)
+        with urllib.request.urlopen(f"http://{admin}/health", timeout=HANG_S) as response:
+            notices = json.load(response).get("notices", [])
+    assert ["Bank.deposit at index" in one["message"] for one in notices] == [True] * (most == "500")

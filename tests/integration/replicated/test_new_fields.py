@@ -1,0 +1,134 @@
+"""A deployment changes the fields of stored objects."""
+
+from __future__ import annotations
+
+import pytest
+from tests.harness.timing import STABLE
+
+from tenure.errors import CommandFailed, StateDiverged
+from tenure.replicated import Replicated
+
+PROGRAM = """
+import attrs, dataclasses, pydantic
+
+KIND
+    name: str
+    # a field
+
+class Users:
+    def __init__(self):
+        self.users = []
+
+    @command
+    def put(self, user):
+        self.users.append(user)
+
+    @command(raises=ValueError)
+    def make(self, name):
+        self.users.append(User(name=name))
+
+    @command
+    def fail(self):
+        raise KeyError
+
+    @command
+    def migrate(self):
+        for user in self.users:
+            object.__setattr__(user, "email", "set")
+"""
+KINDS = {
+    "dataclass": "@dataclasses.dataclass\nclass User:",
+    "frozen slots": "@dataclasses.dataclass(frozen=True, slots=True)\nclass User:",
+    "attrs": "@attrs.define\nclass User:",
+    "pydantic": "class User(pydantic.BaseModel):",
+}
+REQUIRED, OPTIONAL = ("# a field", "email: str"), ("# a field", "email: str = 'none'")
+
+
+@pytest.fixture(params=KINDS)
+def start(request, deploy, tmp_path):
+    """Opens a version of the program. Returns its member and its module."""
+
+    def run(*changes):
+        module = deploy(PROGRAM, ("KIND", KINDS[request.param]), *changes)
+        return Replicated(module.Users, tmp_path, config=STABLE), module
+
+    run.kind = request.param
+    return run
+
+
+def emails(state):
+    return [getattr(user, "email", None) for user in state.users]
+
+
+def store(start, stop, *, makes=0):
+    member, module = start()
+    member.call(module.Users.put, module.User(name="ada"))
+    with pytest.raises(CommandFailed):
+        member.call(module.Users.fail)
+    for _ in range(makes):
+        member.call(module.Users.make, "bob")
+    if stop == "snapshot":
+        member.engine.take_snapshot()
+    member.close(graceful=stop == "close")
+
+
+@pytest.mark.parametrize("stop", ["close", "snapshot", "kill"])
+def test_a_new_field_gets_its_default_however_the_member_was_stopped(start, stop):
+    store(start, stop, makes=1)
+    with start(OPTIONAL)[0] as member:
+        assert member.read(emails) == ["none", "none"]
+
+
+@pytest.mark.parametrize("stop", ["close", "snapshot", "kill"])
+def test_a_command_can_set_a_new_required_field(start, caplog, stop):
+    store(start, stop)
+    member, module = start(REQUIRED)
+    with member:
+        assert member.read(emails) == [None]
+        assert caplog.text.count("lack the field User.email, and it has no default. They are loaded without it") == 1
+        member.call(module.Users.migrate)
+        member.engine.take_snapshot()
+    with start(REQUIRED)[0] as member:
+        assert member.read(emails) == ["set"]
+
+
+def test_the_snapshot_of_a_close_gives_way_to_a_replay_that_sets_the_field(start):
+    store(start, "close", makes=2)
+    with start(REQUIRED, ("name=name", "name=name, email='made'"))[0] as member:
+        assert member.read(emails) == [None, "made", "made"]
+
+
+@pytest.mark.parametrize("makes", [1, 2])
+def test_it_is_loaded_after_all_if_the_replay_raises_or_answers_differently(start, caplog, makes):
+    """The old command no longer works. Its error is a declared one for pydantic, which would drop the call."""
+    store(start, "close", makes=makes)
+    for _ in range(2):
+        member, module = start(REQUIRED)
+        with member:
+            with pytest.raises(CommandFailed):
+                member.call(module.Users.fail)
+            assert member.read(emails) == [None] * (1 + makes)
+            assert not member.engine.status().notices
+    assert "after all, since the calls cannot run again as they did" in caplog.text
+
+
+@pytest.mark.parametrize("stop", ["close", "snapshot"])
+def test_a_default_that_is_added_later_reaches_objects_without_the_field(start, stop):
+    store(start, "snapshot")
+    member, module = start(REQUIRED)
+    with member:
+        member.call(module.Users.put, module.User(name="bob", email="own"))
+        if stop == "snapshot" and start.kind in ("dataclass", "pydantic"):  # the others cannot be pickled without it
+            member.engine.take_snapshot()
+    with start(OPTIONAL)[0] as member:
+        assert member.read(emails) == ["none", "own"]
+        assert member.read(lambda state: "none" in repr(state.users[0].__reduce_ex__(5)))
+
+
+def test_a_field_that_may_have_been_renamed_is_named_by_the_error(start):
+    store(start, "close")
+    member, _ = start(("name: str", "title: str"))
+    with pytest.raises(StateDiverged, match=r"Users\.put raised .* User\.title, and it may be name under another name"):
+        member.read(emails)
+    member.close()

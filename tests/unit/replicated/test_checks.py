@@ -1,0 +1,85 @@
+"""Which answers count as different from what a request says that its caller got."""
+
+from __future__ import annotations
+
+import pickle
+import struct
+from decimal import Decimal
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tenure.errors import Refused
+from tenure.replicated._answers import AnswerTable
+from tenure.replicated._checks import FIRST_NUMBER, contradicts, next_number
+from tenure.replicated._outcomes import CANCELLED, FORGOTTEN, encode_exception, encode_refusal
+from tenure.replicated._pickling import dumps
+
+REFUSED, RAISED = encode_refusal(Refused("no")), encode_exception(KeyError("no"))
+
+
+def is_reported(callers, own):
+    return contradicts(next_number(FIRST_NUMBER, callers), FIRST_NUMBER, own)
+
+
+@pytest.mark.parametrize("own", [None, True, 2, 300, -1, 1 << 70, 0.5, "hat", "\x93", b"\x93", "x" * 200])
+@pytest.mark.parametrize("callers", [1, [1], "x" * 300])
+def test_a_small_scalar_is_compared(callers, own):
+    assert is_reported(dumps(callers), dumps(own))
+    assert not is_reported(dumps(own), dumps(own))
+
+
+def test_the_kind_is_always_compared():
+    kinds = [dumps([0] * 1000), REFUSED, RAISED]
+    assert [[is_reported(one, other) for other in kinds] for one in kinds] == [
+        [one is not other for other in kinds] for one in kinds
+    ]
+
+
+@pytest.mark.parametrize(
+    ("callers", "own"),
+    [
+        (dumps({0, 8}), dumps({8, 0})),
+        (dumps(("hat", "hat")), dumps(("hat", "HAT".lower()))),
+        (pickle.dumps(Decimal(1), 5), dumps(Decimal(1))),  # release 3dd9f532 writes no appendix
+        (dumps(float("nan")), dumps(struct.unpack(">d", b"\xff\xf8" + bytes(6))[0])),
+        (encode_exception(KeyError(object)), RAISED),
+        (encode_refusal(Refused("at 0x7f00")), REFUSED),
+        (dumps(1), FORGOTTEN),
+        (FORGOTTEN, dumps(1)),
+        (dumps(1), CANCELLED),
+        (b"", dumps(1)),
+    ],
+)
+def test_answers_that_may_be_equal_are_not_reported(callers, own):
+    assert callers != own
+    assert not is_reported(callers, own)
+
+
+def test_no_class_is_loaded():
+    assert not is_reported(dumps(1), b"\x80\x05csys\nexit\n)R.")
+
+
+def test_only_the_next_request_of_this_release_is_compared():
+    after_a_gap = next_number(next_number(FIRST_NUMBER, b""), dumps(1))
+    assert not contradicts(after_a_gap, FIRST_NUMBER, dumps(2))
+    assert not contradicts((1 << 24) + 1, 5, dumps(2))
+
+
+@given(st.lists(st.binary(max_size=300)))
+def test_numbers_grow_and_fit_into_a_request(answers):
+    number = FIRST_NUMBER
+    for answer in answers:
+        assert number < (number := next_number(number, answer)) < 1 << 64
+
+
+def test_the_command_is_named_until_a_restore_and_snapshots_keep_their_form():
+    reports = []
+    table = AnswerTable(lambda *report: reports.append(report))
+    table.add(7, FIRST_NUMBER, 42, dumps(1), "take")
+    assert pickle.loads(table.dump()) == (0, [(7, (FIRST_NUMBER, 42, dumps(1)))])
+    for _ in range(2):
+        assert table.find(7, next_number(FIRST_NUMBER, dumps(2)), 0) is None
+        table.load(table.dump())
+    assert reports == [(42, "take"), (42, None)]
