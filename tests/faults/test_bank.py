@@ -22,6 +22,11 @@ def test_without_deduplication_the_check_fails(tmp_path):
         assert any("ran 2 times" in one for one in campaign.run(100, ["lose_answers"] * 8))
 
 
+def test_a_member_that_answers_differently_is_reported(tmp_path):
+    with Campaign(tmp_path, seed=1, miscounting=2) as campaign:
+        assert any("Audited.order at index" in one for one in campaign.run(100, ["reset"]))
+
+
 @pytest.mark.release
 @pytest.mark.timeout(900)
 def test_twenty_thousand_transfers(tmp_path):

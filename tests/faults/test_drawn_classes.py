@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from tests.soak.classes.campaign import Campaign
+from tests.soak.classes.campaign import PLAIN, Campaign
 
 pytestmark = pytest.mark.uninstrumented
 
@@ -12,6 +12,19 @@ pytestmark = pytest.mark.uninstrumented
 def test_a_drawn_class_equals_the_plain_object(tmp_path, seed, offset, size):
     with Campaign(tmp_path, seed=seed + offset, size=size) as campaign:
         campaign.run()
+
+
+def test_a_planted_difference_is_reported(tmp_path, seed):
+    with Campaign(tmp_path, seed=seed, size=3) as campaign:
+        campaign.start(PLAIN, *campaign.addresses)
+        campaign.ask(2, "bias", 1)
+        name = f"change_{campaign.program.names[0]}"
+        for _ in range(2):
+            campaign.ask(1, "call", name, "a", 1, "counts")
+        for id in campaign.addresses:
+            campaign.ask(id, "state")
+        assert campaign.alarms()
+        assert all(f"State.{name} at index" in line for line in campaign.alarms())
 
 
 @pytest.mark.release

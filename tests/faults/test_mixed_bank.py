@@ -1,4 +1,4 @@
-"""A replicated class in a rolling upgrade from release 3dd9f532, the first that has `Replicated`."""
+"""A replicated class in a rolling upgrade from each release that has `Replicated`."""
 
 from __future__ import annotations
 
@@ -8,22 +8,29 @@ import pytest
 from tests.faults.conftest import LONG
 from tests.faults.previous import full_name, previous_packages
 from tests.soak.bank.campaign import Campaign
+from tests.soak.classes import campaign as drawn
 
 pytestmark = [
     pytest.mark.skipif(
         not (LONG or "TENURE_FAULTS_PREVIOUS" in os.environ), reason="compiles another commit: make mixed"
     ),
     pytest.mark.timeout(1800),
+    pytest.mark.parametrize("release", ["3dd9f532", "103f9ecf"]),
 ]
 
-# A member of that release may stop if it restarts behind a command that raises, so the power cuts come last.
+# A member of 3dd9f532 may stop if it restarts behind a command that raises, so the power cuts come last.
 MIXED_FAULTS = ["leave_behind", "upgrade", "leave_behind", "upgrade", "leave_behind", "upgrade"]
 
 
-def test_calls_that_raise_and_snapshots_pass_between_both_releases(tmp_path, seed):
-    with Campaign(tmp_path, seed=seed, former=previous_packages(full_name("3dd9f532"))) as campaign:
+def test_calls_that_raise_and_snapshots_pass_between_both_releases(tmp_path, seed, release):
+    with Campaign(tmp_path, seed=seed, former=previous_packages(full_name(release))) as campaign:
         violations = campaign.run(3000, [*MIXED_FAULTS, "cut_power", "kill_leader", "cut_power"])
         print(campaign.summary())
     assert violations == []
     assert campaign.events["declared"]
     assert campaign.events["rolled back"]
+
+
+def test_a_drawn_class_equals_the_plain_object_through_the_upgrade(tmp_path, seed, release):
+    with drawn.Campaign(tmp_path, seed=seed, size=3, release=release) as campaign:
+        campaign.run()

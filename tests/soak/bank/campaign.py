@@ -33,9 +33,11 @@ CONFIG = dataclasses.replace(FAILOVER, snapshot_every=300, tells_address=False)
 class Campaign(contextlib.AbstractContextManager):
     """`events` has the members' outcomes by kind, each with its member's id in front."""
 
-    def __init__(self, folder: Path, *, seed: int, deduplicates: bool = True, former: Path = PACKAGES) -> None:
-        """`former` has the tenure of the members that are not upgraded yet."""
-        self.former = former
+    def __init__(
+        self, folder: Path, *, seed: int, deduplicates: bool = True, former: Path = PACKAGES, miscounting: int = 0
+    ) -> None:
+        """`former` has the tenure of the members that are not upgraded yet. Member `miscounting` answers wrongly."""
+        self.former, self.miscounting = former, miscounting
         self.folder, self.chance, self.deduplicates = folder, random.Random(seed), deduplicates
         self.addresses, self.network = free_addresses(IDS), Network()
         self.members: dict[int, Process] = {}
@@ -56,6 +58,7 @@ class Campaign(contextlib.AbstractContextManager):
         given = {"id": id, "name": next(self._starts), "directory": str(self.folder / str(id)), "events": str(events)}
         given |= {"members": self.network.seen_from(id, self.addresses), "config": settings_of(CONFIG)}
         given |= {"is_upgraded": id in self.upgraded, "deduplicates": self.deduplicates}
+        given |= {"bias": int(id == self.miscounting)}
         packages = PACKAGES if id in self.upgraded else self.former
         self.members[id] = Process(
             [sys.executable, "-m", "tests.soak.bank.member", json.dumps(given)], log=self.folder / f"log-{id}",
@@ -184,8 +187,9 @@ class Campaign(contextlib.AbstractContextManager):
             if seen < (due := newest[bisect.bisect_left(acknowledged, (began_ns,))]):
                 yield f"member {id} read {seen} transfers after {due} were acknowledged"
         for id in IDS:
-            if "has failed" in (self.folder / f"log-{id}").read_text():
+            if "has failed" in (log := (self.folder / f"log-{id}").read_text()):
                 yield f"member {id} has failed"
+            yield from (line for line in log.splitlines() if "has another answer" in line)
 
     def summary(self) -> str:
         counts = {kind: len(found) for kind, found in self.events.items()}

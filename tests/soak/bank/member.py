@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import random
+import select
 import signal
 import sys
 import threading
@@ -28,6 +29,7 @@ ACCOUNTS = "abcdefgh"
 OPENING_CENTS = 1000
 CALLERS = 6
 RAISING_SHARE = 0.05
+bias = 0  # a planted difference between members
 
 
 def order_of(ticket: str) -> tuple[str, str, int]:
@@ -60,7 +62,7 @@ class Audited(Bank):
             raise error(ticket)
         self.runs[ticket] += 1
         self.transfers += 1
-        return self.transfers
+        return self.transfers + bias
 
 
 class Upgraded(Audited):
@@ -76,7 +78,15 @@ class Upgraded(Audited):
         return sum(self.balances.values())
 
 
+def next_request() -> str:
+    """It polls. Another thread may take `SIGTERM`, and a main thread that is blocked would never run the handler."""
+    while not select.select([sys.stdin], [], [], 0.1)[0]:
+        pass
+    return sys.stdin.readline()
+
+
 def main(given: dict) -> None:
+    globals()["bias"] = given["bias"]
     if faults := os.environ.get("TENURE_STORAGE_FAULTS"):
         file_faults.configure(faults)
     if given["is_upgraded"]:  # release 3dd9f532 does not know the argument
@@ -133,7 +143,7 @@ def main(given: dict) -> None:
         callers = [threading.Thread(target=work, args=(caller,), daemon=True) for caller in range(CALLERS)]
         for one in callers:
             one.start()
-        for line in sys.stdin:
+        for line in iter(next_request, ""):
             stopping.set()
             for one in callers:
                 one.join()

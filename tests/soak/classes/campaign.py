@@ -11,6 +11,7 @@ import subprocess
 import sys
 from typing import TYPE_CHECKING
 
+from tests.faults.previous import full_name, previous_packages
 from tests.harness.ports import free_addresses
 from tests.harness.process_cluster import POWER_LOSS
 from tests.harness.processes import PACKAGES, Process
@@ -26,9 +27,11 @@ PLAIN = 0
 
 
 class Campaign(contextlib.AbstractContextManager):
-    def __init__(self, folder: Path, *, seed: int, size: int) -> None:
-        self.folder, self.chance = folder, random.Random(seed)
-        self.program, self.version = draw(self.chance), 0
+    def __init__(self, folder: Path, *, seed: int, size: int, release: str | None = None) -> None:
+        """The members begin with `release`, if one is given, and are upgraded one by one."""
+        self.folder, self.chance, self.release = folder, random.Random(seed), release
+        self.program, self.version = draw(self.chance, release), 0
+        self.former = {id: previous_packages(full_name(release)) for id in range(1, size + 1) if release}
         self.config = dataclasses.replace(FAILOVER, snapshot_every=self.chance.choice([15, 10_000]))
         self.addresses = free_addresses(range(1, size + 1))
         self.processes: dict[int, Process] = {}
@@ -42,11 +45,12 @@ class Campaign(contextlib.AbstractContextManager):
         if not (path := folder / "program.py").exists():
             path.write_text(self.program.text(self.version))
         for id in ids:
-            given = {"names": self.program.names}
+            given = {"names": self.program.names, "names_exceptions": self.release != "3dd9f532"}
             if id != PLAIN:
                 given |= {"id": id, "directory": str(self.folder / str(id)), "members": self.addresses}
                 given |= {"config": settings_of(self.config)}
-            variables = {"PYTHONPATH": f"{folder}:{PACKAGES}:{ROOT}", "PYTHONHASHSEED": str(self.chance.randrange(999))}
+            path = f"{folder}:{self.former.get(id, PACKAGES)}:{ROOT}"
+            variables = {"PYTHONPATH": path, "PYTHONHASHSEED": str(self.chance.randrange(999))}
             self.processes[id] = Process(
                 [sys.executable, "-m", "tests.soak.classes.member", json.dumps(given)], log=self.folder / f"log-{id}",
                 env=variables | POWER_LOSS, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
@@ -70,6 +74,11 @@ class Campaign(contextlib.AbstractContextManager):
     def calls(self) -> None:
         for _ in range(self.chance.randrange(5, 25)):
             self.compare("call", *draw_call(self.chance, self.program), ids=[self.any_member()])
+
+    def alarms(self) -> list[str]:
+        """What the members have logged about answers that differ."""
+        logs = [(self.folder / f"log-{id}").read_text() for id in self.addresses]
+        return [line for log in logs for line in log.splitlines() if "has another answer" in line]
 
     # ------------------------------------------------------------------------------------------------------- faults
 
@@ -96,6 +105,12 @@ class Campaign(contextlib.AbstractContextManager):
             self.compare("state", ids=[id])
             wait_until(lambda: self.ask(id, "votes"), "the new member votes")
 
+    def upgrade(self) -> None:
+        del self.former[id := self.chance.choice(list(self.former))]
+        self.ask(id, "close")
+        self.processes[id].end()
+        self.start(id)
+
     def deploy(self) -> None:
         for id in self.addresses:
             self.ask(id, "close")
@@ -108,6 +123,8 @@ class Campaign(contextlib.AbstractContextManager):
         """Raises `AssertionError` at the first difference."""
         faults = ["snapshot", "snapshot", "kill", "cut_power", "replace", "deploy", "deploy"]
         self.chance.shuffle(faults)
+        if self.former:
+            faults = [*["snapshot", "upgrade", "kill"] * len(self.former), "deploy"]
         self.start(PLAIN, *self.addresses)
         for fault in faults:
             self.calls()
@@ -117,3 +134,4 @@ class Campaign(contextlib.AbstractContextManager):
             self.compare("state")
         self.calls()
         self.compare("state")
+        assert self.alarms() == []

@@ -12,11 +12,21 @@ import logging
 import os
 import sys
 import threading
+import types
+
+from sortedcontainers import SortedList
 
 from tenure._dev import file_faults
 from tenure.config import Config
 from tenure.errors import CommandFailed, InvalidArgument, TenureError
 from tenure.replicated import Replicated
+
+
+def fields_of(value: object) -> list[str]:
+    if dataclasses.is_dataclass(value):
+        return [field.name for field in dataclasses.fields(value)]
+    cls = type(value)
+    return [field.name for field in getattr(cls, "__attrs_attrs__", ())] or list(getattr(cls, "model_fields", ()))
 
 
 def described(value: object, seen: dict[int, int]) -> object:
@@ -27,15 +37,17 @@ def described(value: object, seen: dict[int, int]) -> object:
         return sorted((described(one, {}) if not hasattr(one, "key") else one.key for one in value), key=repr)
     if isinstance(value, tuple):
         return [described(one, seen) for one in value]
+    if isinstance(value, types.MethodType):
+        return [value.__name__, described(value.__self__, seen)]
     if id(value) in seen:
         return f"object {seen[id(value)]}"
     seen[id(value)] = len(seen)
     if isinstance(value, dict):
         parts = dict(value)
-    elif isinstance(value, list | collections.deque):
+    elif isinstance(value, list | collections.deque | SortedList):
         parts = dict(enumerate(value))
-    elif dataclasses.is_dataclass(value):
-        parts = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    elif names := fields_of(value):
+        parts = {name: getattr(value, name) for name in names}
         parts = {name: one for name, one in parts.items() if not (name.startswith("note") and one in ("none", []))}
     else:
         parts = vars(value) | ({"text": str(value), "args": value.args} if isinstance(value, Exception) else {})
@@ -53,10 +65,16 @@ def main(given: dict) -> None:
             program.State, given["directory"], cluster="drawn", member_id=given["id"], members=members, config=config
         )
     plain = program.State()
+    if has_local := hasattr(plain, "listeners"):
+        plain.listeners.append(print)
+        plain.TABLE["used"] = True
 
     def state_of(state: object) -> object:
         seen = {id(state): 0}
-        return {name: described(getattr(state, name), seen) for name in (*given["names"], "calls")}
+        parts = {name: described(getattr(state, name), seen) for name in (*given["names"], "calls")}
+        if has_local:
+            parts["local"] = [len(state.listeners), {"version": program.FIELDS, "used": True} == state.TABLE]
+        return parts
 
     def call(name: str, key: str, n: int, ending: str, pause_s: float = 0) -> object:
         method, arguments = getattr(program.State, name), (key, n, program.Item(key, n=n), ending, pause_s)
@@ -65,7 +83,8 @@ def main(given: dict) -> None:
                 return "rolled back" if ending == "fails" else described(method(plain, *arguments), {})
             return described(member.call(method, *arguments), {})
         except CommandFailed as error:
-            return "rolled back" if f"ZeroDivisionError: {key}" in str(error) else str(error)
+            is_explained = f"ZeroDivisionError: {key}" in str(error) or not given["names_exceptions"]
+            return "rolled back" if is_explained else str(error)
         except (program.Full, program.Missing) as error:
             return [type(error).__name__, str(error), vars(error)]
 
@@ -94,6 +113,7 @@ def main(given: dict) -> None:
         "leave_failing": leave_failing,
         "votes": lambda: member.engine.member_id in (now := member.engine.configuration()).voters and not now.joint,
         "step": lambda step: setattr(program, "STEP", step),
+        "bias": lambda bias: setattr(program, "BIAS", bias),
         "close": lambda: member.close(timeout=member.engine.config.call_timeout_s),
     }
     for line in sys.stdin:

@@ -1,7 +1,7 @@
 """Draws the source of a replicated class from parts that users write, and calls for it.
 
-Each version of a program adds a field in the middle of its dataclass. Where `has_rules`, it also changes what existing
-commands do.
+Each version of a program adds a field in the middle of its dataclass, its model and its class of attrs. Where
+`has_rules`, it also changes what existing commands do.
 """
 
 from __future__ import annotations
@@ -11,9 +11,12 @@ import random
 from typing import NamedTuple
 
 HEAD = '''
-import collections, dataclasses, enum, time
+import abc, collections, dataclasses, enum, operator, threading, time, typing
+import sortedcontainers
 from tenure.errors import Refused
 from tenure.replicated import command
+
+BIAS = 0
 
 def later(name, default):
     """Adds the later versions' fields after the first one."""
@@ -61,13 +64,28 @@ class Peer:
     def __hash__(self):
         return hash(self.key)
 '''
+MODEL = """
+import pydantic
+notes = {f"note{number}": (list, []) for number in range(1, FIELDS + 1)}
+Booking = pydantic.create_model("Booking", __module__=__name__, key=(str, ...), **notes, n=(int, 0))
+"""
+ATTRS = """
+import attrs
+@attrs.define(ATTRS_OPTIONS)
+@later("note", lambda: attrs.Factory(list))
+class Ticket:
+    key: str
+    n: int = 0
+"""
+LOCAL = 'from tenure.replicated import local\n@local("listeners", "lock", "TABLE")\n'
 
 
 class Part(NamedTuple):
-    """`change` alters the attribute `X`, given `key`, `n` and `item`."""
+    """`change` alters the attribute `X`, given `key`, `n` and `item`. `head` defines what it needs."""
 
     initial: str
     change: str
+    head: str = ""
 
 
 PARTS = {
@@ -80,40 +98,60 @@ PARTS = {
     "errors": Part("[]", "X[-3:] = [*X[-2:], [Missing(key, n), Tagged(key), OSError(2, key), KeyError(key)][n % 4]]"),
     "ring": Part("[]", "X.append(Node(key, self)); X[-1].links += X[-3:]; X[0].links.append(X[-1])"),
     "serial": Part("0", "X += STEP"),
+    "bookings": Part("{}", "X[key] = Booking(key=key, n=n)", MODEL),
+    "tickets": Part("[]", "X.append(Ticket(key, n=n)); del X[:-4]", ATTRS),
+    "ranking": Part("sortedcontainers.SortedKeyList(key=operator.attrgetter('n'))", "X.add(item); del X[:-4]"),
+    "index": Part("sortedcontainers.SortedDict()", "X[n % 7] = key"),
+    "handlers": Part("{}", "X[key] = self.handle"),
     "peers": Part("{}", "X.setdefault(key, Peer(key)).peers.add(X[key])"),  # pickle cannot load it
 }
 ENDINGS = {
     "succeeds": "return n, item, len(key)",
+    "counts": "return self.calls + BIAS",
     "refuses": "raise Full(key, n=n)",
     "declared": "raise Missing(key, n)",
     "fails": "raise ZeroDivisionError(key)",
 }
 FORMS = ("", "frozen=True", "slots=True", "frozen=True, slots=True")
 DEFAULTS = ("'none'", "dataclasses.field(default_factory=list)")
+ATTRS_FORMS = ("", "frozen=True", "slots=False")
+BASES = ("", "abc.ABC", "typing.Generic[typing.AnyStr]")
+# What a release cannot do. Its members must take part until they are upgraded.
+LACKING = {
+    None: set(),
+    "103f9ecf": {"local", "handlers", "peers"},
+    "3dd9f532": {"local", "peers", "errors", "class attributes", "declared"},
+}
 
 
 @dataclasses.dataclass
 class Program:
     source: str
     names: list[str]
+    endings: dict[str, int]  # with their weights
     has_rules: bool
 
     def text(self, version: int) -> str:
         return f"FIELDS = {version}\nSTEP = {1 + version * self.has_rules}\n{self.source}"
 
 
-def draw(chance: random.Random) -> Program:
-    """Each part lives in the object, in the class or in a mixin."""
-    names = [name for name in PARTS if chance.random() < (0.25 if name == "peers" else 0.7)] or ["counts"]
-    bodies = {"Mixin": ["pass"], "State": []}
+def draw(chance: random.Random, release: str | None = None) -> Program:
+    """Each part lives in the object, in the class or in a mixin. The program also runs under `release`."""
+    lacking = LACKING[release]
+    names = [name for name in PARTS if chance.random() < (0.25 if name == "peers" else 0.7) and name not in lacking]
+    names = names or ["counts"]
+    has_local = chance.random() < 0.7 and "local" not in lacking
+    bodies = {"Mixin": ["def handle(self): pass"], "State": []}
+    if has_local:
+        bodies[chance.choice(list(bodies))] += ["listeners, lock, TABLE = [], threading.Lock(), {'version': FIELDS}"]
     constructor = ["self.calls = 0"]
     for name in names:
-        initial, change = PARTS[name]
-        cls, is_in_class = chance.choice(list(bodies)), chance.random() < 0.4
+        initial, change, _ = PARTS[name]
+        cls, is_in_class = chance.choice(list(bodies)), chance.random() < 0.4 and "class attributes" not in lacking
         (bodies[cls] if is_in_class else constructor).append(f"{'' if is_in_class else 'self.'}{name} = {initial}")
         holder = chance.choice([cls, "type(self)"]) if is_in_class else "self"
         bodies[cls] += [
-            "@command(raises=LookupError)",
+            "@command" if "declared" in lacking else "@command(raises=LookupError)",
             f"def change_{name}(self, key, n, item, ending, pause_s=0):",
             "    time.sleep(pause_s)",
             "    self.calls += 1",
@@ -122,12 +160,15 @@ def draw(chance: random.Random) -> Program:
         ]
     bodies["State"] += ["def __init__(self):", *(f"    {line}" for line in constructor)]
     head = HEAD.replace("OPTIONS", chance.choice(FORMS)).replace("DEFAULT", chance.choice(DEFAULTS))
-    classes = [f"class {cls}({'Mixin' * (cls == 'State')}):\n    " + "\n    ".join(bodies[cls]) for cls in bodies]
+    head += "".join(PARTS[name].head for name in names).replace("ATTRS_OPTIONS", chance.choice(ATTRS_FORMS))
+    lines = {"Mixin": f"class Mixin({chance.choice(BASES)}):", "State": f"{LOCAL * has_local}class State(Mixin):"}
+    classes = ["\n    ".join([lines[cls], *bodies[cls]]) for cls in bodies]
+    endings = dict(zip(ENDINGS, [6, 6, 2, 0 if "declared" in lacking else 2, 1], strict=True))
     # Without snapshots, a start runs all calls again, so they must go on doing what they did.
-    return Program("\n".join([head, *classes, ""]), names, has_rules="peers" not in names)
+    return Program("\n".join([head, *classes, ""]), names, endings, has_rules="peers" not in names)
 
 
 def draw_call(chance: random.Random, program: Program) -> list:
     """Returns the method, the key, the number and the ending."""
-    ending = chance.choices(list(ENDINGS), [12, 2, 2, 1])[0]
+    ending = chance.choices(list(program.endings), list(program.endings.values()))[0]
     return [f"change_{chance.choice(program.names)}", chance.choice("abcd"), chance.randrange(100), ending]
