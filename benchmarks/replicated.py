@@ -7,9 +7,12 @@ the callers are threads of its leader. The rounds alternate, and the one with th
 tenure syncs every write to a majority of the disks. PySyncObj keeps its log in memory here, and runs with several
 settings: compare its fastest.
 
+It also shows the processor time of a call on all three members, with a string and an integer, and with a dataclass as
+both argument and result. `--beside FOLDER` compares these with the tenure in that folder, such as
+`build/previous/*/src` after `make mixed`.
+
 `--sizes` measures snapshots instead: one member with 100,000 and 1,000,000 dataclass entries and default settings,
-under steady calls of 64 tasks, with a thread that reads. `--beside FOLDER` repeats that, and the cost of a call, with
-the tenure in that folder, such as `build/previous/*/src` after `make mixed`.
+under steady calls of 64 tasks, with a thread that reads. It takes `--beside`, too.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ import logging
 import multiprocessing
 import pickle
 import resource
+import statistics
 import sys
 import tempfile
 import time
@@ -41,7 +45,7 @@ from tenure.replicated import Replicated, command
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    Measure = Callable[[int, float], float]
+    Measure = Callable[[int, float], float]  # given the callers and the seconds
 
 GOAL = 1.2
 CALLERS = (1, 64)
@@ -54,6 +58,12 @@ PEER_SETTINGS = {
 }
 
 
+@dataclasses.dataclass
+class Delivery:
+    article: str
+    n: int
+
+
 class Stock:
     def __init__(self) -> None:
         self.left: dict[str, int] = {}
@@ -62,6 +72,10 @@ class Stock:
     def add(self, article: str, n: int) -> int:
         self.left[article] = self.left.get(article, 0) + n
         return self.left[article]
+
+    @command
+    def receive(self, delivery: Delivery) -> Delivery:
+        return Delivery(delivery.article, self.add(delivery.article, delivery.n))
 
 
 class StockByHand(Stock):
@@ -91,6 +105,12 @@ def replicated(id, members, directory):
 
 
 @contextlib.contextmanager
+def with_dataclasses(id, members, directory):
+    with Replicated(Stock, directory, cluster="bench", member_id=id, members=members) as stock:
+        yield lambda: stock.call(Stock.receive, Delivery("hat", 1)), lambda: stock.engine.state is State.LEADER
+
+
+@contextlib.contextmanager
 def peer(settings, id, members, directory):
     import pysyncobj
 
@@ -110,7 +130,8 @@ def peer(settings, id, members, directory):
     yield lambda: stock.add("hat", 1), stock._isLeader
 
 
-def rate_of(call: Callable[[], object], callers: int, seconds: float) -> float:
+def run_calls(call: Callable[[], object], callers: int, seconds: float) -> tuple[int, float]:
+    """Return the number of calls, and the seconds that they took."""
     began = time.perf_counter()
 
     def repeat(_: int) -> int:
@@ -121,31 +142,38 @@ def rate_of(call: Callable[[], object], callers: int, seconds: float) -> float:
         return count
 
     with ThreadPoolExecutor(callers) as pool:
-        return sum(pool.map(repeat, range(callers))) / (time.perf_counter() - began)
+        return sum(pool.map(repeat, range(callers))), time.perf_counter() - began
 
 
 def serve(kind, id, members, directory, pipe) -> None:
-    """A member. It answers each request with its rate, or with 0 if it does not lead."""
+    """A member. It answers None with its processor time. Only a leader runs a load."""
     with kind(id, members, f"{directory}/{id}") as (call, leads):
         while True:
-            request = pipe.recv()
-            pipe.send(rate_of(call, *request) if leads() else 0)
+            load = pipe.recv()
+            pipe.send(time.process_time() if load is None else run_calls(call, *load) if leads() else None)
 
 
 @contextlib.contextmanager
-def group(kind) -> Iterator[Measure]:
-    """Start three members. Yields a function that measures the calls a second of so many callers."""
+def group(kind, *, by_processor: bool = False) -> Iterator[Measure]:
+    """Start three members. Yields a function that measures the calls a second, or for each second of processor time."""
     context = multiprocessing.get_context("spawn")
     members = {id: f"127.0.0.1:{port}" for id, port in enumerate(free_ports(3), 1)}
     pipes, processes = [], []
+
+    def spent_s() -> float:
+        for pipe in pipes:
+            pipe.send(None)
+        return sum(pipe.recv() for pipe in pipes)
 
     def measure(callers: int, seconds: float) -> float:
         until = time.monotonic() + 60
         while time.monotonic() < until:
             for pipe in pipes:
+                before_s = spent_s()
                 pipe.send((callers, seconds))
-                if rate := pipe.recv():
-                    return rate
+                if result := pipe.recv():
+                    calls, wall_s = result
+                    return calls / (spent_s() - before_s if by_processor else wall_s)
             time.sleep(0.05)
         raise TimeoutError("no member leads")
 
@@ -171,8 +199,7 @@ def compare(first: Measure, second: Measure, callers: int, rounds: int, seconds:
     return one, other, one / other
 
 
-# ---------------------------------------------------------------------------------------------------------- large
-# states
+# -------------------------------------------------------------------------------------------------------- large states
 
 
 @dataclasses.dataclass
@@ -219,7 +246,9 @@ def time_snapshots(machine, spent_s: list[float]) -> None:
         return run
 
     machine._attributes.dump = timed(machine._attributes.dump)
-    if hasattr(machine._attributes, "load_on_trial"):
+    if hasattr(machine._attributes, "trial"):
+        machine._attributes.trial.load = timed(machine._attributes.trial.load)
+    elif hasattr(machine._attributes, "load_on_trial"):
         machine._attributes.load_on_trial = timed(machine._attributes.load_on_trial)
 
 
@@ -289,27 +318,55 @@ def report_sizes(sizes: tuple[int, ...], snapshots: int, beside: str | None) -> 
             print(f"{entries:9,} entries: {name:35} {value:6.2f}{other}", flush=True)
 
 
-def report_former_calls(beside: str, rounds: int, seconds: float) -> None:
-    with group(replicated) as call, contextlib.ExitStack() as stack:
-        with importing_from(beside):
-            former = stack.enter_context(group(replicated))
-        for callers in CALLERS:
-            theirs, rate, ratio = compare(former, call, callers, rounds, seconds)
-            print(f"{callers:2} callers: call {rate:7,.0f}/s, beside {theirs:7,.0f}/s, ratio of the times {ratio:.2f}")
+def report_costs(beside: str | None, rounds: int, seconds: float) -> None:
+    for name, kind in (("scalars", replicated), ("dataclasses", with_dataclasses)):
+        with group(kind, by_processor=True) as call, contextlib.ExitStack() as stack:
+            with importing_from(beside):
+                former = stack.enter_context(group(kind, by_processor=True)) if beside else None
+            for callers in CALLERS:
+                if former is None:
+                    rate, other = statistics.median(call(callers, seconds) for _ in range(rounds)), ""
+                else:
+                    theirs, rate, ratio = compare(former, call, callers, rounds, seconds)
+                    other = f", beside {1e6 / theirs:4.0f} us, ratio {ratio:.2f}"
+                print(
+                    f"{callers:2} callers, {name:11}: processor time of a call {1e6 / rate:4.0f} us{other}", flush=True
+                )
+
+
+def report_reads(rounds: int, count: int) -> None:
+    def hats(state: Stock) -> int:
+        return state.left["hat"]
+
+    async def one_round() -> tuple[float, float]:
+        began_s = time.thread_time()
+        for _ in range(count):
+            await stock.aio.read(hats)
+        between_s = time.thread_time()
+        for _ in range(count):
+            stock.read(hats)
+        return (between_s - began_s) / count, (time.thread_time() - between_s) / count
+
+    with tempfile.TemporaryDirectory() as directory, Replicated(Stock, directory) as stock:
+        stock.with_timeout(60).call(Stock.add, "hat", 1)
+        awaited_s, plain_s = timing.median_round(asyncio.run(one_round()) for _ in range(rounds))
+    print(f"aio.read {awaited_s * 1e9:.0f} ns, read {plain_s * 1e9:.0f} ns, ratio {awaited_s / plain_s:.1f}")
 
 
 def main() -> None:
     parser = options.parser(__doc__)
     parser.add_argument("--sizes", action="store_true", help="measure the snapshots of large states")
-    parser.add_argument("--beside", metavar="FOLDER", help="with --sizes: the packages of another release")
+    parser.add_argument("--beside", metavar="FOLDER", help="the packages of another release")
     given = parser.parse_args()
     is_quick = given.quick
     rounds, seconds = (1, 0.05) if is_quick else (31, 0.2)
     if given.sizes or is_quick:
         report_sizes((100,) if is_quick else (100_000, 1_000_000), 1 if is_quick else 2, given.beside)
-    if given.beside:
-        report_former_calls(given.beside, rounds, seconds)
     if given.sizes:
+        return
+    report_costs(given.beside, rounds, seconds)
+    report_reads(rounds, 100 if is_quick else 10_000)
+    if given.beside:
         return
     with group(replicated) as call:
         with group(by_hand) as dispatch:

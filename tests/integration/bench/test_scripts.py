@@ -13,6 +13,7 @@ import sys
 import pytest
 from tests.harness.compiled_sources import ROOT
 from tests.harness.postgresql_server import programs
+from tests.harness.processes import PACKAGES
 from tests.harness.speed import fast_enough
 
 pytestmark = [pytest.mark.undisturbed("a benchmark measures time"), pytest.mark.uninstrumented]
@@ -81,6 +82,15 @@ def test_a_script_has_a_quick_mode(name, tmp_path):
     if name == "postgresql":
         programs()
     assert re.search(ENDS[name], run(FOLDER / f"{name}.py", "--quick", cwd=tmp_path), re.MULTILINE)
+
+
+def test_the_benchmark_of_classes_runs_beside_another_tenure(tmp_path):
+    """The other one is a release if `make mixed` has compiled one."""
+    built = sorted((ROOT / "build/previous").glob(f"3dd9f532*-{sys.implementation.cache_tag}{sys.abiflags}/whole"))
+    beside = built[0].with_name("src") if built else PACKAGES
+    printed = run(FOLDER / "replicated.py", "--quick", "--beside", beside, cwd=tmp_path)
+    assert re.search(r"100 entries: peak memory.* beside .* ratio \d", printed)
+    assert re.search(r"64 callers, dataclasses: .* beside +[1-9]\d* us, ratio \d", printed)
 
 
 def test_the_microbenchmarks_run_without_timing(tmp_path):
