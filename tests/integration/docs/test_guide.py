@@ -206,9 +206,11 @@ def test_a_reader_can_replicate_a_class_in_the_directory_of_the_first_program(fo
     write_files(parsed("docs/getting-started.md", "A first program"), work)
     (work / "own_class.py").write_text(parsed("docs/engine.md")[0].text)
     first = commands(parsed("docs/getting-started.md", "A first program"))[:2]
-    output = run(["bash", "-eu"], "\n".join([*first, "python own_class.py\n"]), work, environment)
+    output = run(
+        ["bash", "-eu"], "\n".join([*first, "python own_class.py", "python own_class.py\n"]), work, environment
+    )
     assert "visit 1" in output
-    assert "not enough of hat" in output
+    assert output.count("not enough of hat") == 2
 
 
 def test_the_examples_of_every_release_are_kept():
