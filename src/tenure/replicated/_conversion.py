@@ -46,7 +46,8 @@ class Conversion:
     ) -> None:
         """`stored` is None if the layout is unknown. The objects may also lack the stored fields in `unfilled`."""
         self._cls = cls
-        self._stored_form, self._stored_names = (None, ()) if stored is None else (stored[0], stored[1:])
+        self._stored_form: str | None = None if stored is None else stored[0]
+        self._stored_names: tuple[str, ...] = () if stored is None else stored[1:]
         self._is_by_library = (layout_of(cls) or ())[:1] == (BY_LIBRARY,)
         self._must_be_complete = must_be_complete
         self.has_no_state = stored is not None and not self._stored_names and self._stored_form != BY_LIBRARY
