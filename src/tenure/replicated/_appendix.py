@@ -11,7 +11,19 @@ import functools
 import pickle
 from typing import Any
 
-__all__ = ["ALL_LAYOUTS", "CLASS_ATTRIBUTES", "FIELDS", "PROTOCOL", "RAISES", "UNFILLED", "appendix", "appendix_of"]
+__all__ = [
+    "ALL_LAYOUTS",
+    "CLASS_ATTRIBUTES",
+    "FIELDS",
+    "MARK",
+    "PROTOCOL",
+    "RAISES",
+    "TAIL_BYTES",
+    "UNFILLED",
+    "appendix",
+    "appendix_of",
+    "loaded",
+]
 
 PROTOCOL = 5  # of pickle; fixed, since members may run different versions of Python
 MARK = b"+"
@@ -42,5 +54,6 @@ def appendix_of(data: bytes) -> dict[str, Any]:
 
 @functools.lru_cache(maxsize=1024)
 def loaded(data: bytes) -> dict[str, Any]:
+    """Return the dictionary of an appendix."""
     values: dict[str, Any] = pickle.loads(data)
     return values

@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from tenure._process.fork_gate import get_logger
 from tenure.config import refuse
+from tenure.replicated._loading import loads
 from tenure.replicated._local import local_names
 from tenure.replicated._pickling import Writer, dumps, replicated_object
 from tenure.replicated._trial import Trial
-from tenure.replicated._unpickling import Reader, loads
+from tenure.replicated._unpickling import Reader
 
 if TYPE_CHECKING:
     from collections.abc import Callable

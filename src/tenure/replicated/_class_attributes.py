@@ -24,9 +24,9 @@ from tenure._process.forks import PerProcess
 from tenure.engine._runtime.fingerprint import MAX_ITEMS, SCALARS, counter_of, is_special
 from tenure.replicated._counters import FieldCounter, field_counters
 from tenure.replicated._lengths import CONTAINERS, LENGTHS
+from tenure.replicated._loading import loads
 from tenure.replicated._local import local_names
 from tenure.replicated._pickling import Writer
-from tenure.replicated._unpickling import loads
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

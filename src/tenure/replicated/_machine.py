@@ -29,10 +29,11 @@ from tenure.replicated._commands import NEVER_DECLARED, commands_of, declared_by
 from tenure.replicated._conversion import MissingField
 from tenure.replicated._fields import name_of
 from tenure.replicated._lengths import Lengths
+from tenure.replicated._loading import loads
 from tenure.replicated._local import local_names
 from tenure.replicated._outcomes import CANCELLED, encode_exception, encode_refusal, is_declared
-from tenure.replicated._pickling import ATOMS, Writer, appendix_for, plain_dumps
-from tenure.replicated._unpickling import NAMES_A_CLASS, Reader, loads
+from tenure.replicated._pickling import ATOMS, Writer, appendix_for, dumps, plain_dumps
+from tenure.replicated._unpickling import NAMES_A_CLASS, classes_in
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -148,7 +149,13 @@ class ReplicatedMachine(ObjectMachine):
 
     def run(self, call: bytes) -> bytes:
         """Run the result of `CallForm.encode`, and return the answer. After an exception, the engine rolls back."""
-        name, args, kwargs = self._decode(call) if NAMES_A_CLASS in call else pickle.loads(call)
+        try:
+            name, args, kwargs = (
+                loads(call, None, self._waits_for_imports) if NAMES_A_CLASS in call else pickle.loads(call)
+            )
+        except Exception as error:
+            # The fingerprint may not cover the arguments' classes. An `ImportError` permits no skip after a restart.
+            raise ImportError(f"the arguments cannot be unpickled: {error}") from error
         self._last_name = name
         method = self._methods.get(name)
         if method is None:
@@ -162,17 +169,7 @@ class ReplicatedMachine(ObjectMachine):
                 return encode_exception(error)
             self._method_error = error
             raise
-        return pickle.dumps(result, PROTOCOL) if type(result) in ATOMS else Writer().dumps(result)
-
-    def _decode(self, call: bytes) -> Any:
-        """The fingerprint may not cover the arguments' classes.
-
-        An `ImportError` never permits a skip after a restart.
-        """
-        try:
-            return loads(call, None, self._waits_for_imports)
-        except Exception as error:
-            raise ImportError(f"the arguments cannot be unpickled: {error}") from error
+        return pickle.dumps(result, PROTOCOL) if type(result) in ATOMS else dumps(result)
 
     def _announce(self, data: bytes) -> None:
         if data[0] != ANNOUNCE:
@@ -286,7 +283,7 @@ class CallForm:
             call = plain_dumps((self._name, args, kwargs))
             if NAMES_A_CLASS not in call:
                 return call + self._appendix
-            classes = Reader().classes_in(call)
+            classes = classes_in(call)
         except Exception as error:
             if is_from_signal_handler(error):
                 raise

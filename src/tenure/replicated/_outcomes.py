@@ -16,8 +16,9 @@ from tenure.errors import OutcomeUnknown, Refused
 from tenure.machine import refusal_from_bytes, refusal_to_bytes, text_of
 from tenure.replicated._commands import NEVER_DECLARED
 from tenure.replicated._fields import name_of
+from tenure.replicated._loading import loads
 from tenure.replicated._pickling import dumps, exception_state, plain_dumps
-from tenure.replicated._unpickling import Reader, loads
+from tenure.replicated._unpickling import Reader
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -1,4 +1,4 @@
-"""Writes pickles without waiting for an import, and without keeping other threads from running.
+"""Writes pickles without waiting for an import, and those of state without keeping other threads from running.
 
 For each class, pickle imports its module, and waits while another thread is still running that module. That thread may
 in turn wait for a call. pickle uses the `__import__` of the function that calls it, so this module has one of its own.
@@ -65,7 +65,13 @@ def dumps(value: object, owner: object = None) -> bytes:
     """Return a pickle with its appendix. References to `owner` name no class."""
     if type(value) in ATOMS:
         return pickle.dumps(value, PROTOCOL)
-    return Writer(owner).dumps(value)
+    if owner is not None:
+        return Writer(owner).dumps(value)
+    # It is an answer, and the frames of a `Writer` would double its cost.
+    pickler = pickle.Pickler(stream := io.BytesIO(), PROTOCOL)
+    pickler.dispatch_table = reducers = Reducers()
+    pickler.dump(value)
+    return stream.getvalue() + appendix_for(tuple(reducers))
 
 
 @functools.lru_cache(maxsize=1024)
@@ -89,15 +95,15 @@ class Reducers(dict[type, "Callable[[Any], Any]"]):
     def __missing__(self, cls: type) -> Callable[[Any], Any]:
         if issubclass(cls, type):  # the object is a class, which pickle stores by name
             raise KeyError(cls)
-        usual = reduce_exception if has_own_constructor(cls) else reduce_as_usual
+        usual = reduce_exception if issubclass(cls, BaseException) and has_own_constructor(cls) else reduce_as_usual
         reduce = self[cls] = copyreg.dispatch_table.get(cls, usual)
         return reduce
 
 
 class Writer:
-    """Writes one pickle. The stream is written in Python, which lets other threads run between two frames."""
+    """Writes one pickle of state. The stream is written in Python, which lets other threads run between two frames."""
 
-    def __init__(self, owner: object = None, between_frames: Callable[[], None] | None = None) -> None:
+    def __init__(self, owner: object, between_frames: Callable[[], None] | None = None) -> None:
         self._stream = io.BytesIO()
         self.between_frames = between_frames
         self._reducers = Reducers()
@@ -119,16 +125,12 @@ class Writer:
         """`class_attributes` become a second pickle, which may share objects with the first."""
         pickler = pickle.Pickler(self, PROTOCOL)
         pickler.dispatch_table = self._reducers
-        if self._owner is not None:
-            self._reducers[type(self._owner)] = self._reduce_owner
+        self._reducers[type(self._owner)] = self._reduce_owner
         try:
             pickler.dump(value)
             if class_attributes:
                 pickler.dump(class_attributes)
-            if self._owner is not None:
-                self._stream.write(appendix_of_state(self.classes, has_class_attributes=bool(class_attributes)))
-            elif self._reducers:
-                self._stream.write(appendix_for(tuple(self._reducers)))
+            self._stream.write(appendix_of_state(self.classes, has_class_attributes=bool(class_attributes)))
             return self._stream.getvalue()  # no copy
         finally:
             self._stream.close()
@@ -140,12 +142,11 @@ class Writer:
         return reduce_as_usual(value)
 
 
-def has_own_constructor(cls: type) -> bool:
-    """Whether it is an exception that pickle would rebuild by passing its message to a constructor of the user's."""
+def has_own_constructor(cls: type[BaseException]) -> bool:
+    """Whether pickle would rebuild the exception by passing its message to a constructor of the user's."""
     methods: Any = cls
     return (
-        issubclass(cls, BaseException)
-        and isinstance(methods.__init__, types.FunctionType)
+        isinstance(methods.__init__, types.FunctionType)
         and not any(isinstance(one, types.FunctionType) for one in (methods.__reduce__, methods.__reduce_ex__))
         and not isinstance(methods.__setstate__, types.FunctionType)
     )

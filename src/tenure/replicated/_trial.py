@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._process.fork_gate import get_logger
 from tenure.engine._runtime.fingerprint import is_users
-from tenure.replicated._unpickling import Reader, loads
+from tenure.replicated._loading import loads
+from tenure.replicated._unpickling import Reader
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import builtins
 import contextlib
 import functools
 import io
 import pickle
 import sys
 import time
-import types
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from tenure.replicated._appendix import ALL_LAYOUTS, CLASS_ATTRIBUTES, FIELDS, UNFILLED, appendix_of
@@ -22,7 +20,7 @@ if TYPE_CHECKING:
 
     from tenure.replicated._fields import ClassName, Layout
 
-__all__ = ["NAMES_A_CLASS", "Reader", "loads"]
+__all__ = ["LARGE_BYTES", "NAMES_A_CLASS", "Reader", "classes_in"]
 
 NAMES_A_CLASS = pickle.STACK_GLOBAL[0]  # a pickle without this byte has only built-in values
 LARGE_BYTES = 256 << 10
@@ -30,59 +28,17 @@ IMPORT_POLL_S = 0.002
 USUAL_STEPS: dict[int, Any] = pickle._Unpickler.dispatch
 
 
-def loads(data: bytes, owner: object = None, waits_for_imports: Callable[[], bool] | None = None) -> Any:
-    """Return the value of a pickle. The other arguments are those of `Reader`."""
-    if len(data) < LARGE_BYTES:
-        if NAMES_A_CLASS not in data:
-            return pickle.loads(data)
-        if owner is None and needs_no_conversion(appendix_of(data)):
-            try:
-                return loads_if_imported(data)
-            except NotImported:
-                pass
-    return Reader(owner, waits_for_imports).loads(data)[0]
-
-
-def needs_no_conversion(more: dict[str, Any]) -> bool:
-    """Whether all classes of a call or an answer have the layouts that its appendix shows."""
-    if ALL_LAYOUTS not in more:
-        return False
-    for (module_name, name), stored in more[FIELDS].items() if FIELDS in more else ():
-        cls = getattr(sys.modules.get(module_name), name, None)
-        if not isinstance(cls, type) or layout_of(cls) != stored:
-            return False
-    return True
-
-
-class NotImported(BaseException):
-    """Ends `loads_if_imported`, so that a `Reader` starts again."""
-
-
-def imported_module(name: str, *_: object) -> object:
-    module = sys.modules.get(name)
-    if module is None or getattr(getattr(module, "__spec__", None), "_initializing", False):
-        raise NotImported
-    return module
-
-
-def plain_loads(data: bytes) -> Any:
-    return pickle.loads(data)
-
-
-# It costs half as much as a `Reader`. pickle uses the `__import__` of the function that calls it.
-loads_if_imported = types.FunctionType(
-    plain_loads.__code__, {"pickle": pickle, "__builtins__": {**vars(builtins), "__import__": imported_module}}
-)
+def classes_in(data: bytes) -> tuple[type, ...]:
+    """Load a pickle that this process has just written, and return the classes that it names."""
+    unpickler = RecordingUnpickler(io.BytesIO(data) if len(data) < LARGE_BYTES else stream_of(data))
+    unpickler.load()
+    return unpickler.classes
 
 
 class Reader:
-    """Reads one pickle.
+    """Reads one pickle."""
 
-    Attributes:
-        classes: those that the pickle has named.
-    """
-
-    __slots__ = ("_layouts", "_owner", "_waits_for_imports", "classes")
+    __slots__ = ("_layouts", "_owner", "_waits_for_imports")
 
     def __init__(self, owner: object = None, waits_for_imports: Callable[[], bool] | None = None) -> None:
         """`owner` takes the place of the user's object.
@@ -93,7 +49,6 @@ class Reader:
         self._owner = owner
         self._waits_for_imports = waits_for_imports
         self._layouts: dict[ClassName, Layout] | None = None  # None: no class lacks its layout
-        self.classes: list[type] = []
 
     def loads(self, data: bytes, *, must_be_complete: bool = False) -> tuple[Any, Any]:
         """Return the value, and the class attributes or None. `must_be_complete` is that of `Conversion`."""
@@ -113,11 +68,6 @@ class Reader:
             except NoLayout:
                 pass
         return self._load(ConvertingUnpickler(stream_of(data), conversions), more)
-
-    def classes_in(self, data: bytes) -> tuple[type, ...]:
-        """Load a pickle that this process has just written, and return the classes that it names."""
-        self._load(CompiledUnpickler(stream_of(data)), {})
-        return tuple(self.classes)
 
     def _load(self, unpickler: CompiledUnpickler | ConvertingUnpickler, more: dict[str, Any]) -> tuple[Any, Any]:
         unpickler.reader = self
@@ -143,8 +93,6 @@ class Reader:
         if found is None:
             __import__(module_name)
             found = functools.reduce(getattr, name.split("."), sys.modules[module_name])
-        if isinstance(found, type):
-            self.classes.append(found)
         return found
 
 
@@ -165,6 +113,17 @@ class YieldingStream:
 
     def read(self, size: int) -> bytes:
         return self._read(size)
+
+
+class RecordingUnpickler(pickle.Unpickler):
+    classes: tuple[type, ...] = ()
+
+    def find_class(self, module: str, name: str) -> Any:
+        if (found := getattr(sys.modules.get(module), name, None)) is None:
+            found = Reader().find(module, name)
+        if isinstance(found, type):
+            self.classes += (found,)
+        return found
 
 
 class NoLayout(BaseException):

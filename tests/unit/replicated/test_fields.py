@@ -16,9 +16,9 @@ import pydantic
 import pytest
 
 from tenure.replicated import _unpickling
+from tenure.replicated._loading import loads
 from tenure.replicated._machine import CallForm
 from tenure.replicated._pickling import dumps
-from tenure.replicated._unpickling import loads
 
 FORMS = {"plain": {}, "frozen": {"frozen": True}, "slots": {"slots": True}, "both": {"frozen": True, "slots": True}}
 
