@@ -13,6 +13,7 @@ the numbers that a member publishes to other threads (`gauges.pxd`).
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
+from libc.stdlib cimport calloc
 from libc.string cimport memset
 
 from tenure._core.applied_index cimport applied_publish
@@ -34,7 +35,7 @@ from tenure._host.state.member_state cimport (
 from tenure._host.state.roster cimport roster_learn
 from tenure._host.state.timings cimport histogram_add
 from tenure._host.state.waiter cimport caller_answer
-from tenure._host.workers.log_writer cimport writer_has_capacity
+from tenure._host.workers.log_writer cimport WriteJob, write_job_free, writer_has_capacity, writer_push
 from tenure._raft.raft cimport raft_applied, raft_apply_conf_change, raft_has_ready, raft_last_index
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport ENTRY_NORMAL, ERR_MEMORY, OK, Entry, entry_bytes, is_change
@@ -124,14 +125,44 @@ cdef void drop_applied(Member* m) noexcept nogil:
         m.apply_head = 0
 
 
+cdef inline int32_t count_voters(const Raft* r) noexcept nogil:
+    return r.configuration.voters_count + r.configuration.outgoing_count
+
+
+cdef void store_commit(Member* m, uint64_t applied) noexcept nogil:
+    """Write the commit index, which otherwise is written only together with something else.
+
+    Call when voters have left. A start that does not know that their removal is committed would wait for their votes.
+    """
+    cdef WriteJob* job = <WriteJob*>calloc(1, sizeof(WriteJob))     # its number is 0: it belongs to no Ready
+    cdef int64_t now_ns = clock_monotonic_ns()
+    if job == NULL:
+        return
+    job.group = m.group
+    job.has_hard = True
+    job.hard = m.raft.told_hard     # the entries up to its commit index are queued already
+    if m.python.present:
+        job.hard.commit = min(job.hard.commit, max(m.python.passed, applied))   # see `write_out` in member.pyx
+    job.queued_ns = now_ns
+    if not writer_push(m.writer, job):
+        write_job_free(job)
+        return
+    m.writes_in_flight += 1
+    if m.oldest_write_ns == 0:
+        m.oldest_write_ns = now_ns
+
+
 cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept nogil:
     """Apply a committed change of membership. Returns False if the change has made this member fail.
 
     If the Raft core rejects the change, every member ignores it. The proposer still gets OUTCOME_OK.
     """
+    cdef int32_t voters = count_voters(m.raft)
     if raft_apply_conf_change(m.raft, entry, now_ns) == OK and m.group == 0:
         # record the peer addresses that the entry carries; an invalid address only makes that peer unreachable
         roster_learn(m.roster, entry)
+    if m.raft.failed == OK and count_voters(m.raft) < voters:
+        store_commit(m, entry.index)
     return m.raft.failed == OK
 
 
