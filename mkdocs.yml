@@ -150,3 +150,4 @@ nav:
           - internals/design/0023-groups-in-processes.md
           - internals/design/0024-links.md
           - internals/design/0025-sign-ins.md
+          - internals/design/0026-damaged-files.md

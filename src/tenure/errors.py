@@ -446,10 +446,10 @@ class StorageError(TenureError):
 
 
 class CorruptLog(StorageError):
-    """The log is damaged. Nothing was changed.
+    """The log or a snapshot is damaged, or another state machine wrote it. Nothing was changed.
 
-    Check the disk. Start the member with an empty directory, and the group brings it up to date. `path` and
-    `offset` name the place.
+    After damage, check the disk. If the other members have a leader, start this one with an empty directory.
+    Otherwise keep the directory, and use `tenure recover`. `path` and `offset` name the place.
     """
 
     code = "corrupt_log"

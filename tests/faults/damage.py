@@ -64,3 +64,32 @@ def fingerprint(directory: Path, *, but: set[str]) -> dict[str, str]:
         for path in sorted(directory.rglob("*"))
         if path.is_file() and path.name not in but
     }
+
+
+def overwrite(path: Path, offset: int, data: bytes) -> None:
+    with path.open("r+b") as file:
+        file.seek(offset)
+        file.write(data)
+
+
+def flip(path: Path, offset: int) -> None:
+    overwrite(path, offset, bytes([path.read_bytes()[offset] ^ 4]))
+
+
+def flip_in(directory: Path, text: bytes) -> Path:
+    """Damage the batch that last contains `text`. Returns its segment."""
+    path = max(one for one in directory.glob("wal-*.log") if text in one.read_bytes())
+    flip(path, path.read_bytes().rindex(text))
+    return path
+
+
+def start_of_batch(path: Path, text: bytes) -> int:
+    data = path.read_bytes()
+    return data.rindex(MAGIC, 0, data.rindex(text))
+
+
+def zero_from(directory: Path, text: bytes) -> None:
+    """Let the log end cleanly before the batch that last contains `text`, as if the rest had never been written."""
+    path = newest_segment(directory)
+    begin = start_of_batch(path, text)
+    overwrite(path, begin, bytes(path.stat().st_size - begin))

@@ -135,9 +135,9 @@ def test_a_directory_of_a_later_version_is_refused_by_name(what: str, version: i
         header = {"identity": IDENTITY_BYTES, "wal-*.log": SEGMENT_HEADER_BYTES}.get(what, SNAPSHOT_HEADER_BYTES)
         seal(data, header)
         path.write_bytes(data)
-    before = damage.fingerprint(directory, but=UNLIKE)
+    before = damage.fingerprint(directory, but=UNLIKE | {"reached"})
     with pytest.raises(errors.NewerFormat) as caught:
         opened(directory, KeyValueMachine())
     assert (caught.value.path, caught.value.found, caught.value.supported) == (str(path), version + 1, version)
     assert str(path) in str(caught.value)
-    assert damage.fingerprint(directory, but=UNLIKE) == before
+    assert damage.fingerprint(directory, but=UNLIKE | {"reached"}) == before

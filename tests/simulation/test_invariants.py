@@ -42,7 +42,7 @@ COVERAGE: dict[str, tuple[int, dict[str, int]]] = {
 
 
 # What leases cannot survive, what is safe only at the right moment, and what would change the worlds of known seeds.
-NEVER_DRAWN = {"clock_freeze", "wipe", "copy", "put_back", "slow_link"}
+NEVER_DRAWN = {"clock_freeze", "wipe", "copy", "put_back", "slow_link", "damage"}
 
 
 def lacking(total: Counter[str], least: dict[str, int]) -> dict[str, tuple[int, int]]:

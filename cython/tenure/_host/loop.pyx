@@ -36,8 +36,8 @@ from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls
 from tenure._host.group.divergence cimport divergence_tick
 from tenure._host.group.health cimport health_tick, health_try_read
 from tenure._host.group.member cimport (
-    OUTCOME_CLOSED, OUTCOME_UNKNOWN, Member, member_due_ns, member_fail, member_members_changed, member_rest_ticks,
-    member_status_changed, member_tick, member_watch_lease, member_written,
+    OUTCOME_CLOSED, OUTCOME_UNKNOWN, Member, member_due_ns, member_fail, member_fail_on_disk, member_members_changed,
+    member_rest_ticks, member_status_changed, member_tick, member_watch_lease, member_written,
 )
 from tenure._host.group.shared_reads cimport share_reads, shared_reads_due_ns
 from tenure._host.group.timekeeper cimport timekeeper_tick
@@ -67,6 +67,8 @@ from tenure._raft.lease_rule cimport is_sole_voter
 from tenure._raft.raft cimport raft_beat_along, raft_beats, raft_has_ready, raft_step_down
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport LEADER, OK
+from tenure._storage.error cimport StorageError
+from tenure._storage.wal cimport wal_error
 
 cdef extern from "<sched.h>" nogil:
     int sched_yield() noexcept
@@ -101,6 +103,7 @@ cdef void take_written(Host* host) noexcept nogil:
 cdef void take_snapshots(Host* host) noexcept nogil:
     cdef SnapshotJob* job
     cdef Member* m
+    cdef StorageError error
     cdef int code
     cdef int64_t now_ns = clock_now_ns(), monotonic_ns = clock_monotonic_ns()
     while True:
@@ -111,12 +114,13 @@ cdef void take_snapshots(Host* host) noexcept nogil:
         if job.kind == JOB_IDENTIFY:
             identity_done(&host.identity, job, now_ns, monotonic_ns)
             continue
+        error = job.error
         if job.kind == JOB_WRITE:
             code = snapshots_done(m, job, monotonic_ns)
         else:
             code = transfer_done(m, job, now_ns, monotonic_ns)
         if code != OK:
-            member_fail(m, code, OUTCOME_UNKNOWN)
+            member_fail_on_disk(m, code, &error)
 
 
 cdef bint process_one(Host* host, Replica* r, int64_t now_ns, int64_t monotonic_ns, int64_t until_ns) noexcept nogil:
@@ -124,7 +128,7 @@ cdef bint process_one(Host* host, Replica* r, int64_t now_ns, int64_t monotonic_
     cdef bint more
     # Group 0 defines the membership of all groups. So when its member stops, this host's other members stop too.
     if own_member(host).stopped and not m.stopped:
-        member_fail(m, own_member(host).raft.failed, OUTCOME_UNKNOWN)
+        member_fail_on_disk(m, own_member(host).raft.failed, &own_member(host).storage_error)
     more = member_process(m, now_ns, until_ns)
     if not gauge_get(&m.gauges.has_caught_up):
         more = health_try_read(m, now_ns) or more
@@ -216,13 +220,14 @@ cdef void note_builds(Host* host) noexcept nogil:
 
 cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
     cdef int64_t now_ns = clock_now_ns()
-    # relaxed: both values are polled at every tick, and order no other memory
+    # relaxed: the value is polled at every tick, and orders no other memory
     cdef int64_t pinned_by = host.writer.pinned_by.load(memory_order_relaxed)
-    cdef int32_t failure = host.writer.idle_failure.load(memory_order_relaxed)
+    # acquire: pairs with the writer's store, before which it has filled in the log's error
+    cdef int32_t failure = host.writer.idle_failure.load(memory_order_acquire)
     cdef Replica* r
     cdef size_t i
     if failure != OK:           # failing the first group stops the other groups too
-        member_fail(own_member(host), failure, OUTCOME_UNKNOWN)
+        member_fail_on_disk(own_member(host), failure, wal_error(host.wal))
     if host.replicas.size > 1:
         beat_together(host, count)
     note_builds(host)

@@ -126,7 +126,7 @@ cdef void take_one(Host* host, Member* m, Submission* s, int64_t now_ns) noexcep
         waiter_answer(s.waiter, OUTCOME_OK, 0, m.raft.term, m.raft.lead, peers)
         s.waiter = NULL
     elif s.kind == SUBMIT_SNAPSHOT:
-        waiter_answer(s.waiter, OUTCOME_OK, snapshots_request(m), m.raft.term, m.raft.lead, NULL)
+        waiter_answer(s.waiter, OUTCOME_OK, snapshots_request(m, s.argument), m.raft.term, m.raft.lead, NULL)
         s.waiter = NULL
     elif s.kind == SUBMIT_ADD_DEPENDENT:
         answer(s, m, <int>OK if lease_add_dependent(m.raft, s.lease) else <int>ERR_MEMORY)

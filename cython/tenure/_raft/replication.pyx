@@ -27,6 +27,7 @@ from tenure._raft.changer cimport configuration_is_sane, ids_contain
 from tenure._raft.freshness cimport freshness_on_reply
 from tenure._raft.granting cimport grants_allow
 from tenure._raft.guards cimport GUARD_GRANT_RELEASE, GUARD_TRANSFER_CLEARS, GUARD_WORD, guard_on
+from tenure._raft.leader_check cimport leader_check_entries
 from tenure._raft.lease_rule cimport fail, lease_on_reply, lease_withdraw
 from tenure._raft.log cimport (
     log_append,
@@ -441,7 +442,7 @@ cdef void on_append(Raft* r, const Message* m) noexcept nogil:
     cdef uint64_t hint, hint_term = 0, last, index
     cdef size_t i, first_new
     cdef Message* reply
-    if not well_formed(m) or admit_gap(r, m):
+    if not well_formed(m) or admit_gap(r, m) or not leader_check_entries(r, m):
         return
     promised = promise_make(r, m)
     if m.index < r.log.committed:
@@ -565,7 +566,7 @@ cdef bint restore(Raft* r, const Snapshot* s) noexcept nogil:
 cdef void on_snapshot(Raft* r, const Message* m) noexcept nogil:
     cdef int64_t promised
     cdef Message* reply
-    if m.snapshot == NULL:
+    if m.snapshot == NULL or not leader_check_entries(r, m):
         return
     promised = promise_make(r, m)
     if restore(r, m.snapshot):

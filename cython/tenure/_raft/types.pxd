@@ -62,6 +62,7 @@ cdef enum Code:
     # A new voter must first have stored entries as a learner: a voter without entries would seem to have lost its disk.
     ERR_LEARNER_FIRST = 23
     ERR_OTHER_GROUP = 24            # a message of another group with the same name; ignored
+    ERR_LEADER_LACKS = 25           # the leader lacks an entry that is committed here; the member has failed
 
 cdef enum Role:
     FOLLOWER = 0

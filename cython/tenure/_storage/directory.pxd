@@ -12,6 +12,7 @@ cdef struct Directory:
     bint sync
     int name_error              # errno of a new directory whose name could not be synced in its parent, and only that; else 0
     bint has_log                # a log was begun here: a directory without one has lost it
+    bint has_mark               # the file `reached` belongs to this log (mark.pyx)
     uint8_t cluster_id[16]
     uint64_t host_id            # the id in the settings that created the directory
     uint64_t member_id          # in its group: `host_id`, unless the group gave it another
@@ -22,11 +23,13 @@ cdef struct Directory:
 cdef Directory* directory_open(
     const char* path, const uint8_t* cluster_id, uint64_t host_id, bint sync, StorageError* error) noexcept nogil
 # For reading only: nothing is locked, made or written. The directory's own identity is trusted. Null with `error`, also
-# where another process has the lock.
-cdef Directory* directory_inspect(const char* path, StorageError* error) noexcept nogil
+# where the directory is locked, unless the caller says that it holds the lock.
+cdef Directory* directory_inspect(const char* path, bint holds_lock, StorageError* error) noexcept nogil
 # From now on the host is `member_id` in its group and has been started `start_counter` times: durable on return. 0, or an errno
 # and nothing has changed. One thread at a time, none while the log is opened.
 cdef int directory_identify(Directory* directory, uint64_t member_id, uint64_t start_counter) noexcept nogil
 # The log of this directory now exists and is durable: from now on its absence is a loss. 0 or an errno.
 cdef int directory_mark_log(Directory* directory) noexcept nogil
+# The log and its mark now exist and are durable. 0 or an errno.
+cdef int directory_note_mark(Directory* directory) noexcept nogil
 cdef void directory_close(Directory* directory) noexcept nogil

@@ -13,8 +13,8 @@ from libc.string cimport memcmp, memcpy, memset, strcmp, strlen, strncmp
 
 from tenure._core.vec cimport Vec
 from tenure._storage.error cimport (
-    STORAGE_BAD_DIRECTORY, STORAGE_FOREIGN, STORAGE_IO, STORAGE_LOCKED, STORAGE_MEMORY, STORAGE_NEWER_FORMAT,
-    STORAGE_OLDER_FORMAT, StorageError, storage_code_of, storage_error_set, storage_exception,
+    DETAIL_IDENTITY, STORAGE_BAD_DIRECTORY, STORAGE_FOREIGN, STORAGE_IO, STORAGE_LOCKED, STORAGE_MEMORY,
+    STORAGE_NEWER_FORMAT, STORAGE_OLDER_FORMAT, StorageError, storage_code_of, storage_error_set, storage_exception,
 )
 from tenure._storage.file_seam cimport (
     OPEN_CREATE, OPEN_READ_ONLY, PATH_BYTES, FileName, directory_list, directory_make, directory_sync,
@@ -22,7 +22,7 @@ from tenure._storage.file_seam cimport (
     file_rename, file_size, file_sync, file_unlock, file_write, path_join,
 )
 from tenure._storage.format cimport (
-    IDENTITY_HAS_LOG, IDENTITY_VERSION, OLDEST_IDENTITY_VERSION, IdentityFile, file_header_checksum,
+    IDENTITY_HAS_LOG, IDENTITY_HAS_MARK, IDENTITY_VERSION, OLDEST_IDENTITY_VERSION, IdentityFile, file_header_checksum,
 )
 
 import os
@@ -48,7 +48,7 @@ cdef int write_identity(const Directory* directory) noexcept nogil:
     identity.host_id = directory.host_id
     identity.start_counter = directory.start_counter
     identity.member_id = 0 if directory.member_id == directory.host_id else directory.member_id
-    identity.flags = IDENTITY_HAS_LOG if directory.has_log else 0
+    identity.flags = (IDENTITY_HAS_LOG if directory.has_log else 0) | (IDENTITY_HAS_MARK if directory.has_mark else 0)
     identity.checksum = file_header_checksum(&identity, sizeof(identity))
     result = file_open(temporary, OPEN_CREATE, &fd)
     if result != 0:
@@ -70,7 +70,7 @@ cdef bint is_ours(const char* name) noexcept nogil:
         strcmp(name, b"lock") == 0 or strcmp(name, b"identity.new") == 0 or strcmp(name, b"lost+found") == 0
         or strcmp(name, b"members") == 0 or strcmp(name, b"members.new") == 0   # left when unsynced bytes were lost
         or strcmp(name, b"time") == 0 or strcmp(name, b"version") == 0 or strcmp(name, b"version.new") == 0
-        or strncmp(name, b".", 1) == 0
+        or strcmp(name, b"reached") == 0 or strncmp(name, b".", 1) == 0
     )
 
 
@@ -119,6 +119,7 @@ cdef bint load_identity(const char* path, IdentityFile* identity, bint* exists, 
             got < sizeof(IdentityFile) or memcmp(identity.magic, b"tenureID", 8) != 0
             or identity.checksum != file_header_checksum(identity, sizeof(IdentityFile))):
         storage_error_set(error, STORAGE_BAD_DIRECTORY, 0, 0, path)
+        error.detail = DETAIL_IDENTITY
         return False
     if identity.version > IDENTITY_VERSION:
         storage_error_set(error, STORAGE_NEWER_FORMAT, IDENTITY_VERSION, identity.version, path)
@@ -135,6 +136,7 @@ cdef void adopt_identity(Directory* directory, const IdentityFile* identity) noe
     directory.member_id = identity.host_id if identity.member_id == 0 else identity.member_id
     directory.start_counter = identity.start_counter
     directory.has_log = (identity.flags & IDENTITY_HAS_LOG) != 0
+    directory.has_mark = (identity.flags & IDENTITY_HAS_MARK) != 0
 
 
 cdef bint read_identity(Directory* directory, StorageError* error) noexcept nogil:
@@ -201,6 +203,7 @@ cdef Directory* directory_open(
     elif read_identity(directory, error) and take_lock(directory, error) and read_identity(directory, error):
         file_lock_sign(directory.lock_fd)
         directory.start_counter += 1
+        directory.has_mark = directory.has_mark and sync
         if directory.fresh and sync:
             # even if it existed: a killed process may have created it without syncing
             result = directory_sync_name(path)
@@ -217,7 +220,7 @@ cdef Directory* directory_open(
     return NULL
 
 
-cdef Directory* directory_inspect(const char* path, StorageError* error) noexcept nogil:
+cdef Directory* directory_inspect(const char* path, bint holds_lock, StorageError* error) noexcept nogil:
     cdef Directory* directory = directory_new(path, error)
     cdef char lock[PATH_BYTES]
     cdef IdentityFile identity
@@ -226,7 +229,7 @@ cdef Directory* directory_inspect(const char* path, StorageError* error) noexcep
     if directory == NULL:
         return NULL
     path_join(lock, path, b"lock")
-    result = file_is_locked(lock, &locked)
+    result = 0 if holds_lock else file_is_locked(lock, &locked)
     if result != 0:
         storage_error_set(error, storage_code_of(result), result, 0, lock)
     elif locked:
@@ -258,6 +261,11 @@ cdef int directory_mark_log(Directory* directory) noexcept nogil:
     if directory.has_log:
         return 0
     directory.has_log = True
+    return write_identity(directory)
+
+
+cdef int directory_note_mark(Directory* directory) noexcept nogil:
+    directory.has_log = directory.has_mark = True
     return write_identity(directory)
 
 

@@ -18,8 +18,18 @@ cdef enum StorageCode:
     STORAGE_OLDER_FORMAT = 211  # written by an earlier tenure, in a format that this one no longer reads
     STORAGE_REMOVED = 212       # the open log was deleted or moved, so no restart would find what is written to it
 
+cdef enum StorageDetail:
+    # What more is known of a STORAGE_CORRUPT or a STORAGE_BAD_DIRECTORY. It changes only the message.
+    DETAIL_NONE = 0
+    DETAIL_SHORT = 1            # the segment is shorter than its header says
+    DETAIL_BEFORE_MARK = 2      # the log ends before the mark (mark.pyx)
+    DETAIL_NONSENSE = 3         # the batch's checksums hold, but its records contradict the log
+    DETAIL_OTHER_MACHINE = 4    # the snapshot's checksums hold, but the state machine cannot load it
+    DETAIL_IDENTITY = 5         # the file `identity` is damaged
+
 cdef struct StorageError:
     int32_t code                # StorageCode
+    int32_t detail              # StorageDetail
     int32_t errno_value
     uint64_t offset
     char path[512]
@@ -29,3 +39,5 @@ cdef void storage_error_set(
 # STORAGE_FULL and STORAGE_DESCRIPTORS for an errno that says so, STORAGE_IO for another
 cdef int32_t storage_code_of(int32_t errno_value) noexcept nogil
 cdef object storage_exception(const StorageError* error)    # the Python edge: of the StorageError family
+# The same for a member that cannot start: after damage, the message names the remedies.
+cdef object refusal_to_start(const StorageError* error)

@@ -1,12 +1,17 @@
 """Errors of the storage package: a struct below the Python edge, an exception of `tenure.errors` at it. Pure."""
 
-from libc.errno cimport EACCES, EDQUOT, EMFILE, ENFILE, ENOSPC, EPERM
+from libc.errno cimport EACCES, EDQUOT, EIO, EMFILE, ENFILE, ENOSPC, EPERM
 from libc.stdint cimport int32_t, uint64_t
 from libc.string cimport memset, strlen
 
 import os
 
 from tenure import errors
+
+REMEDIES = (
+    "If the other members have a leader, start this one with an empty directory, and they bring it up to date. "
+    "Otherwise keep the directory: if they cannot get a leader, or there are none, `tenure recover` saves what is intact"
+)
 
 
 cdef void storage_error_set(
@@ -34,8 +39,7 @@ cdef object storage_exception(const StorageError* error):
     if error.code == STORAGE_FULL:
         return errors.DiskFull(f"no space left for {path}", path=path, errno=number)
     if error.code == STORAGE_CORRUPT:
-        return errors.CorruptLog(
-            f"{path} is damaged at offset {error.offset}; nothing was changed", path=path, offset=error.offset)
+        return errors.CorruptLog(f"{path} {finding_of(error)}; nothing was changed", path=path, offset=error.offset)
     if error.code == STORAGE_NEWER_FORMAT:
         return errors.NewerFormat(
             f"{path} was written by a newer tenure{version_of(path)}; nothing was changed: start it with that version",
@@ -53,6 +57,8 @@ cdef object storage_exception(const StorageError* error):
         return locked_by(locking_pid(path), path)
     if error.code == STORAGE_MEMORY:
         return MemoryError(f"no memory for the log of {path}")
+    if error.detail == DETAIL_IDENTITY:
+        return errors.StorageError(f"{path} is damaged; nothing was changed. {REMEDIES}", path=path)
     if error.code == STORAGE_BAD_DIRECTORY:
         return errors.StorageError(f"{path}: not a complete tenure data directory", path=path, errno=number)
     if error.code == STORAGE_REMOVED:
@@ -60,6 +66,46 @@ cdef object storage_exception(const StorageError* error):
     if error.code == STORAGE_MISUSE:
         return errors.InvalidArgument("entries must follow each other and the log, and fit a record")
     return errors.StorageError(f"{path}: {reason or 'storage failed'}{owner_of(path, number)}", path=path, errno=number)
+
+
+cdef str finding_of(const StorageError* error):
+    """What is wrong with the file of a STORAGE_CORRUPT."""
+    if error.detail == DETAIL_OTHER_MACHINE:
+        return (
+            "is intact, but this state machine cannot load it. Open the directory with what wrote it: a `Replicated` "
+            "class, another state machine of your own, or a newer tenure")
+    if error.detail == DETAIL_NONSENSE:
+        return f"has a batch at offset {error.offset} whose checksums hold, but whose records do not fit the log"
+    where = f"is damaged at offset {error.offset}"
+    if error.detail == DETAIL_SHORT:
+        return f"{where}: the file is shorter than its header says"
+    if error.detail == DETAIL_BEFORE_MARK:
+        return f"{where}: the log ends there, but later writes had been synced"
+    return where
+
+
+cdef object refusal_to_start(const StorageError* error):
+    refusal = storage_exception(error)
+    if (
+            (error.code == STORAGE_CORRUPT and error.detail != DETAIL_OTHER_MACHINE)
+            or (error.code == STORAGE_IO and error.errno_value == EIO)
+            or (error.code == STORAGE_BAD_DIRECTORY and error.detail == DETAIL_NONE and had_member(refusal.path))):
+        refusal.args = (f"{refusal}. {REMEDIES}", *refusal.args[1:])
+    return refusal
+
+
+cdef bint had_member(path) except -1:
+    """Whether the directory, or that of this file, has parts of a member. A folder of other files must not be emptied."""
+    try:
+        names = os.listdir(path if os.path.isdir(path) else os.path.dirname(path))
+    except OSError:
+        return False
+    if "recovered" in names or "restoring" in names or "upgraded" in names:
+        return False    # a command was interrupted, and must be repeated
+    for name in names:
+        if name == "identity" or name.startswith("wal-"):
+            return True
+    return False
 
 
 cdef object version_of(path):

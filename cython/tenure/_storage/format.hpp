@@ -1,4 +1,4 @@
-// The disk formats: the structs of the identity file, of log segments and of snapshot files, in the byte order of every machine we
+// The disk formats: the structs of the identity file, the mark, log segments and snapshot files, in the byte order of every machine we
 // build for, and their checksums. Changing anything here means a new version. Pure functions; no state.
 //
 // A segment is a SegmentHeader and then batches, end to end; after the last one there are zeros. A batch is a
@@ -22,6 +22,8 @@ constexpr uint64_t MAX_SEGMENT_BYTES = uint64_t{1} << 40;  // the largest size t
 constexpr uint32_t BATCH_MAGIC = 0x48435442;  // "BTCH"
 
 constexpr uint32_t IDENTITY_HAS_LOG = 1;  // a log was begun here: its absence is a loss
+// Every start since the file `reached` was made has kept it up to date. Releases up to 103f9ecf clear the flag.
+constexpr uint32_t IDENTITY_HAS_MARK = 2;
 constexpr uint32_t BATCH_CLOSES = 1;      // the last batch of a segment; a later segment exists
 
 constexpr uint16_t RECORD_HARD_STATE = 1;
@@ -58,6 +60,17 @@ struct SegmentHeader {
     uint64_t capacity;
     uint64_t oldest_needed;
     uint8_t unused[56];
+};
+
+constexpr uint32_t MARK_VERSION = 1;
+
+struct MarkFile {
+    char magic[8];  // "tenureRE"
+    uint32_t version;
+    uint32_t checksum;  // of all bytes but these four
+    uint8_t cluster_id[16];
+    uint64_t host_id;
+    uint64_t number;  // of a batch that was synced
 };
 
 struct BatchHeader {
@@ -136,7 +149,7 @@ struct SnapshotFooter {
 
 static_assert(sizeof(SnapshotHeader) == 1088 && sizeof(ChunkHeader) == 8 && sizeof(SnapshotFooter) == 24, "format");
 static_assert(sizeof(IdentityFile) == 64 && sizeof(SegmentHeader) == 128 && sizeof(BatchHeader) == 64, "format");
-static_assert(sizeof(RecordHeader) == 16 && sizeof(EntryPayload) == 16, "format");
+static_assert(sizeof(RecordHeader) == 16 && sizeof(EntryPayload) == 16 && sizeof(MarkFile) == 48, "format");
 static_assert(sizeof(HardStatePayload) == 64 && sizeof(SnapshotPayload) == 32, "format");
 
 inline uint32_t file_header_checksum(const void* header, size_t size) noexcept {

@@ -10,6 +10,8 @@ cdef extern from "tenure/_storage/format.hpp" namespace "tenure" nogil:
     const uint64_t MAX_SEGMENT_BYTES
     const uint32_t BATCH_MAGIC
     const uint32_t IDENTITY_HAS_LOG
+    const uint32_t IDENTITY_HAS_MARK
+    const uint32_t MARK_VERSION
     const uint32_t BATCH_CLOSES
     const uint16_t RECORD_HARD_STATE
     const uint16_t RECORD_ENTRY
@@ -40,6 +42,14 @@ cdef extern from "tenure/_storage/format.hpp" namespace "tenure" nogil:
         uint64_t salt
         uint64_t capacity
         uint64_t oldest_needed
+
+    cdef struct MarkFile:
+        char[8] magic
+        uint32_t version
+        uint32_t checksum
+        uint8_t[16] cluster_id
+        uint64_t host_id
+        uint64_t number
 
     cdef struct BatchHeader:
         uint32_t magic

@@ -8,18 +8,21 @@ would look torn. One thread at a time; owns the open segment.
 cimport cython
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdlib cimport calloc
-from libc.string cimport memcpy
+from libc.string cimport memcmp, memcpy, memset
 
+from tenure._core.crc32c cimport crc32c
 from tenure._core.vec cimport Vec
 from tenure._storage.directory cimport Directory, directory_close, directory_inspect
 from tenure._storage.error cimport (
-    STORAGE_BAD_DIRECTORY, STORAGE_CORRUPT, StorageError, storage_error_set, storage_exception,
+    DETAIL_NONSENSE, STORAGE_BAD_DIRECTORY, STORAGE_CORRUPT, StorageError, storage_error_set, storage_exception,
 )
 from tenure._storage.file_seam cimport file_close
 from tenure._storage.format cimport (
     BATCH_CLOSES, RECORD_ENTRY, RECORD_HARD_STATE, RECORD_IS_BASE, RECORD_LAST_INDEX, RECORD_OLDEST_NEEDED,
-    RECORD_SNAPSHOT, BatchHeader, EntryPayload, HardStatePayload, RecordHeader, SnapshotPayload, padded,
+    RECORD_SNAPSHOT, BatchHeader, EntryPayload, HardStatePayload, RecordHeader, SegmentHeader, SnapshotPayload,
+    batch_header_stands, file_header_checksum, padded,
 )
+from tenure._storage.mark cimport mark_read
 from tenure._storage.segment cimport wal_fail
 from tenure._storage.wal cimport (
     Wal, recovered_group, wal_close, wal_recovered, wal_recovered_count, wal_torn_offset,
@@ -107,9 +110,53 @@ cdef list records_of(const Vec[char]* body, uint32_t count, bint with_data):
     return found if at == body.size else None
 
 
+def intact_header(bytes content not None) -> tuple[bytes, int] | None:
+    """The cluster's id and the host's id in the content of a segment; None if its header is damaged."""
+    cdef SegmentHeader header
+    return ((<char*> header.cluster_id)[:16], header.host_id) if read_header(content, &header) else None
+
+
+cdef bint read_header(bytes content, SegmentHeader* header):
+    if <size_t> len(content) < sizeof(SegmentHeader):
+        return False
+    memcpy(header, <const char*> content, sizeof(SegmentHeader))
+    return memcmp(header.magic, b"tenureWL", 8) == 0 and header.checksum == file_header_checksum(header, sizeof(SegmentHeader))
+
+
+def intact_batches(bytes content not None) -> list[records.Batch]:
+    """Every batch in the content of a segment whose checksums hold, also behind damage. A gap shows in the numbers."""
+    cdef const char* data = content
+    cdef uint64_t size = len(content), at = sizeof(SegmentHeader), begin
+    cdef SegmentHeader segment
+    cdef BatchHeader header
+    cdef Vec[char] body
+    cdef bint knows_salt = read_header(content, &segment)
+    memset(&body, 0, sizeof(body))
+    found = []
+    while at + sizeof(header) <= size:
+        memcpy(&header, data + at, sizeof(header))
+        begin = at + sizeof(header)
+        if not knows_salt:
+            segment.salt = header.salt
+        if not batch_header_stands(&header, segment.salt, at) or header.body_bytes > size - begin:
+            at += 8
+            continue
+        knows_salt = True
+        if crc32c(header.previous, data + begin, header.body_bytes) == header.body_checksum:
+            body.borrow(<char*> data + begin, header.body_bytes)
+            body.size = header.body_bytes
+            taken = records_of(&body, header.record_count, True)
+            if taken is not None:
+                found.append(records.Batch(
+                    at, sizeof(header) + header.body_bytes, header.number, header.synced,
+                    bool(header.flags & BATCH_CLOSES), taken))
+        at = begin + padded(header.body_bytes)
+    return found
+
+
 @cython.final
 cdef class LogReader:
-    """The directory of a host that is not running.
+    """The directory of a host that is not running. With `holds_lock`, the caller has locked it.
 
     Raises what `tenure.errors` has below `StorageError`: `CorruptLog` with path and offset where a start would refuse.
     """
@@ -122,14 +169,14 @@ cdef class LogReader:
     cdef readonly str path
     cdef bint at_end
 
-    def __cinit__(self, path):
+    def __cinit__(self, path, *, bint holds_lock=False):
         cdef StorageError error
         cdef bytes name = os.fsencode(path)
         cdef const char* c_path = name
         self.path = os.fsdecode(name)
         self.scan.fd = -1
         with nogil:
-            self.directory = directory_inspect(c_path, &error)
+            self.directory = directory_inspect(c_path, holds_lock, &error)
         if self.directory == NULL:
             raise storage_exception(&error)
         self.renew()
@@ -179,12 +226,20 @@ cdef class LogReader:
         return self.directory.start_counter
 
     @property
+    def reached(self) -> int:
+        """The number of a batch that was synced, according to the mark; 0 without a mark."""
+        return mark_read(self.directory)
+
+    @property
     def segments(self) -> list[int]:
         """The sequence numbers of the segments, by name alone."""
         return [self.sequences.data[i] for i in range(self.sequences.size)]
 
     def recover(self) -> tuple[dict[int, records.RecoveredGroup], int]:
-        """What a start would find, by group, and where in the last segment it would cut a torn tail off (0: nowhere)."""
+        """What a start would find, by group, and where in the last segment it would cut a torn tail off (0: nowhere).
+
+        A log that ends before the mark is damaged, although a member of a group with fewer than three voters would start.
+        """
         cdef StorageError error
         cdef size_t i
         self.renew()
@@ -194,6 +249,7 @@ cdef class LogReader:
                 raise storage_exception(&error)
             return {}, 0
         with nogil:
+            self.wal.reached = mark_read(self.directory)
             recovery_run(self.wal, &self.sequences)
         self.check()
         found = {
@@ -234,6 +290,7 @@ cdef class LogReader:
         taken = records_of(&self.body, header.record_count, data)
         if taken is None:
             wal_fail(self.wal, STORAGE_CORRUPT, 0, offset, self.scan.path)
+            self.wal.error.detail = DETAIL_NONSENSE
             self.check()
         scan_step(&self.scan, &header)
         if header.flags & BATCH_CLOSES:

@@ -5,11 +5,15 @@ from libc.stdint cimport uint32_t, uint64_t
 from tenure._raft.types cimport Entry, HardState, Snapshot
 from tenure._storage.directory cimport Directory
 from tenure._storage.error cimport StorageError
-from tenure._storage.wal_state cimport RecoveredGroup, Wal
+from tenure._storage.wal_state cimport MayLose, RecoveredGroup, Wal
 
-# Recovers what the directory holds, or starts a new log. Null with `error` filled in.
+# Recovers what the directory holds, or starts a new log. Null with `error` filled in. For tools: it ignores the mark.
 cdef Wal* wal_open(
     const Directory* directory, uint64_t segment_bytes, bint sync, StorageError* error) noexcept nogil
+# The same for a member. It refuses a log that ends before the mark, unless `may_lose` allows that, and keeps the mark.
+cdef Wal* wal_open_marked(
+    const Directory* directory, uint64_t segment_bytes, bint sync, MayLose may_lose, void* context,
+    StorageError* error) noexcept nogil
 cdef size_t wal_recovered_count(Wal* wal) noexcept nogil
 cdef RecoveredGroup* wal_recovered(Wal* wal, size_t i) noexcept nogil     # until wal_forget_recovered
 cdef void wal_forget_recovered(Wal* wal) noexcept nogil
@@ -24,6 +28,8 @@ cdef int wal_add_snapshot(Wal* wal, uint32_t group, const Snapshot* snapshot) no
 cdef int wal_flush(Wal* wal) noexcept nogil
 # Kills the log with STORAGE_REMOVED if its file has lost its name. Every flush does so by itself. Returns the log's code.
 cdef int wal_check_name(Wal* wal) noexcept nogil
+# Syncs the mark, if it has changed. Closing does so too, and so does a flush with a vote. Returns the log's code.
+cdef int wal_sync_mark(Wal* wal) noexcept nogil
 # Deletes the segments that no group needs any more; every flush that carried a snapshot does so by itself.
 cdef int wal_compact(Wal* wal) noexcept nogil
 # How many segments are there, and the group whose missing snapshot keeps the oldest (valid where there is more than one).

@@ -14,6 +14,9 @@ The end of each segment is a reserve. While the next segment cannot be made, bat
 and promises still persist, before and after a restart, and so do the snapshots by which segments can be deleted and
 room is made. A batch with entries stops the log with STORAGE_FULL, but its hard states are still written to the reserve.
 
+**The mark.** After each sync, a member's log writes the batch's number to the mark (mark.pyx), without a second sync. Only a
+batch that changes a term, a vote or a promise bound waits for the mark's sync: a member that forgets those breaks leases.
+
 **A removed directory.** A deleted file can still be written and synced. So each flush ends with a look at the file's name,
 which costs one `statx`.
 
@@ -50,11 +53,12 @@ from tenure._storage.format cimport (
 from tenure._storage.group_logs cimport (
     GroupLog, group_append, group_base, group_fits, group_snapshot, groups_find, groups_release,
 )
+from tenure._storage.mark cimport mark_close, mark_open, mark_path, mark_read, mark_remove, mark_sync, mark_write
 from tenure._storage.segment cimport (
     batch_seal, batch_write, segment_close, segment_path, segment_reserve, wal_fail, wal_fail_errno, zero_ahead,
 )
 from tenure._storage.wal_recovery cimport recovery_list, recovery_run
-from tenure._storage.wal_state cimport ClosedSegment, SegmentUse
+from tenure._storage.wal_state cimport ClosedSegment, MayLose, SegmentUse
 
 import os
 
@@ -317,6 +321,20 @@ cdef int delete_unneeded(Wal* wal) noexcept nogil:
 
 cdef Wal* wal_open(
         const Directory* directory, uint64_t segment_bytes, bint sync, StorageError* error) noexcept nogil:
+    return open_log(directory, segment_bytes, sync, False, NULL, NULL, error)
+
+
+cdef Wal* wal_open_marked(
+        const Directory* directory, uint64_t segment_bytes, bint sync, MayLose may_lose, void* context,
+        StorageError* error) noexcept nogil:
+    if not sync:
+        mark_remove(directory)
+    return open_log(directory, segment_bytes, sync, sync, may_lose, context, error)
+
+
+cdef Wal* open_log(
+        const Directory* directory, uint64_t segment_bytes, bint sync, bint is_marked, MayLose may_lose, void* context,
+        StorageError* error) noexcept nogil:
     cdef Wal* wal = <Wal*> calloc(1, sizeof(Wal))
     cdef Vec[uint64_t] sequences
     cdef bint opened = False
@@ -329,6 +347,9 @@ cdef Wal* wal_open(
     wal.segment_bytes = (max(segment_bytes, <uint64_t> MIN_SEGMENT_BYTES) + 4095) & ~<uint64_t> 4095
     wal.sync = sync
     wal.fd = -1
+    wal.reached = mark_read(directory) if is_marked else 0
+    wal.may_lose = may_lose
+    wal.may_lose_context = context
     if reset_batch(wal) != STORAGE_OK:
         pass
     elif recovery_list(wal, &sequences):
@@ -339,6 +360,10 @@ cdef Wal* wal_open(
         else:
             opened = begin_log(wal)
     sequences.release()
+    if opened and is_marked:
+        check_mark(wal, mark_open(&wal.mark, wal.directory, wal.number - 1))
+    if opened and wal.error.code == 0:
+        fail_if(wal, directory_mark_log(wal.directory), directory.path)
     if opened and wal.error.code == 0:
         return wal
     memcpy(error, &wal.error, sizeof(StorageError))
@@ -349,16 +374,28 @@ cdef Wal* wal_open(
 cdef bint begin_log(Wal* wal) noexcept nogil:
     """The first segment of a new log."""
     cdef Vec[char] nothing
-    cdef int result
     memset(&nothing, 0, sizeof(nothing))
     wal.number = 1
     wal.oldest_needed = 1
-    result = begin_segment(wal, &nothing, 0)
-    if result == 0:
-        result = directory_mark_log(wal.directory)
-    if result != 0:
-        wal_fail_errno(wal, result, 0, wal.directory.path)
-    return result == 0
+    return fail_if(wal, begin_segment(wal, &nothing, 0), wal.directory.path) == STORAGE_OK
+
+
+cdef int fail_if(Wal* wal, int errno_value, const char* path) noexcept nogil:
+    """Stop the log unless `errno_value` is 0. Returns the log's code."""
+    return wal.error.code if errno_value == 0 else wal_fail_errno(wal, errno_value, 0, path)
+
+
+cdef int check_mark(Wal* wal, int errno_value) noexcept nogil:
+    """The same for the result of an operation on the mark."""
+    cdef char path[PATH_BYTES]
+    if errno_value == 0:
+        return wal.error.code
+    mark_path(wal.directory, path)
+    return wal_fail_errno(wal, errno_value, 0, path)
+
+
+cdef int wal_sync_mark(Wal* wal) noexcept nogil:
+    return wal.error.code if wal.error.code != 0 else check_mark(wal, mark_sync(&wal.mark))
 
 
 cdef void wal_close(Wal* wal) noexcept nogil:
@@ -366,6 +403,8 @@ cdef void wal_close(Wal* wal) noexcept nogil:
     if wal == NULL:
         return
     wal_forget_recovered(wal)
+    wal_sync_mark(wal)
+    mark_close(&wal.mark)
     if wal.fd >= 0:
         file_close(wal.fd)
     for i in range(wal.closed.size):
@@ -407,7 +446,7 @@ cdef int reset_batch(Wal* wal) noexcept nogil:
     if wal.batch.extend(sizeof(BatchHeader)) == NULL:
         return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
     wal.record_count = 0
-    wal.has_entries = wal.has_snapshots = False
+    wal.has_entries = wal.has_snapshots = wal.has_vote = False
     for i in range(wal.groups.size):
         if wal.groups.data[i].hard_changed:
             wal.groups.data[i].durable_commit = wal.groups.data[i].hard.commit
@@ -427,6 +466,8 @@ cdef int wal_add(Wal* wal, uint32_t group, const HardState* hard, const Entry* e
     if log == NULL:
         return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
     if hard != NULL:
+        if hard.term != log.hard.term or hard.vote != log.hard.vote or hard.promise_bound_ns != log.hard.promise_bound_ns:
+            wal.has_vote = True
         memcpy(&log.hard, hard, sizeof(HardState))
         log.has_hard = log.hard_changed = True
         if not put_hard_state(&wal.batch, 0, group, hard):
@@ -549,6 +590,10 @@ cdef int wal_flush(Wal* wal) noexcept nogil:
         wal.record_count += 1
     if write_or_turn_over(wal) != STORAGE_OK or wal_check_name(wal) != STORAGE_OK:
         return wal.error.code
+    if check_mark(wal, mark_write(&wal.mark, wal.directory, wal.number - 1)) != STORAGE_OK:
+        return wal.error.code
+    if wal.has_vote and wal_sync_mark(wal) != STORAGE_OK:
+        return wal.error.code
     if needed != wal.oldest_needed:
         wal.oldest_needed = needed
         result = delete_unneeded(wal)
@@ -624,13 +669,15 @@ cdef class WriteAheadLog:
     """A host's directory and its log, opened together. One thread at a time.
 
     Opening raises what `tenure.errors` has below `StorageError`; so does every call after a failure, with the same error.
+    With `marked`, it checks and keeps the mark as a member of a group of three does.
     """
 
     cdef Directory* directory
     cdef Wal* wal
 
     def __cinit__(
-            self, path, bytes cluster_id not None, uint64_t host_id, *, uint64_t segment_bytes=1 << 26, bint sync=True):
+            self, path, bytes cluster_id not None, uint64_t host_id, *, uint64_t segment_bytes=1 << 26, bint sync=True,
+            bint marked=False):
         cdef StorageError error
         cdef bytes name = os.fsencode(path)
         cdef const char* c_path = name
@@ -642,7 +689,10 @@ cdef class WriteAheadLog:
         if self.directory == NULL:
             raise storage_exception(&error)
         with nogil:
-            self.wal = wal_open(self.directory, segment_bytes, sync, &error)
+            if marked:
+                self.wal = wal_open_marked(self.directory, segment_bytes, sync, NULL, NULL, &error)
+            else:
+                self.wal = wal_open(self.directory, segment_bytes, sync, &error)
         if self.wal == NULL:
             raise storage_exception(&error)
 

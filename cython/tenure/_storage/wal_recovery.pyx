@@ -1,13 +1,14 @@
 """Reading a log back, and telling a torn tail from damage.
 
 Segments are read in order, batch by batch. A segment ends at the first offset X without a valid batch that continues the
-previous one. There are three cases:
+previous one. There are four cases:
 
+- X is the end of the log, and the mark (mark.pyx) names a later batch: this is damage, whatever follows X.
 - Nothing but zeros after X: the log simply ends.
 - Some batch header of this segment, before X or after it, says that bytes above X were durable: this is damage, and the
   answer is STORAGE_CORRUPT. A batch is written only after the one before it is durable, so a header after X says so.
-- Otherwise the data at X was never acknowledged: a torn tail. It is overwritten with zeros, so that neither it nor a part
-  of it can ever be read again.
+- Otherwise nothing shows that the data at X was synced: a torn tail. It is overwritten with zeros, so that neither it nor
+  a part of it can ever be read again.
 
 Every segment but the last must end with a closing batch; only a crash while turning over leaves the last but one without it,
 and then the last holds its first batch alone. Nothing at all is changed before every segment and every group was found
@@ -26,9 +27,9 @@ from tenure._core.blob cimport blob_new, blob_release
 from tenure._core.crc32c cimport crc32c
 from tenure._core.vec cimport Vec
 from tenure._raft.types cimport MAX_MEMBERS, Entry, Snapshot, entries_release
-from tenure._storage.directory cimport directory_mark_log
 from tenure._storage.error cimport (
-    STORAGE_BAD_DIRECTORY, STORAGE_CORRUPT, STORAGE_FOREIGN, STORAGE_MEMORY, STORAGE_NEWER_FORMAT,
+    DETAIL_BEFORE_MARK, DETAIL_NONE, DETAIL_NONSENSE, DETAIL_SHORT, STORAGE_BAD_DIRECTORY, STORAGE_CORRUPT,
+    STORAGE_FOREIGN, STORAGE_MEMORY, STORAGE_NEWER_FORMAT, StorageError, storage_error_set,
 )
 from tenure._storage.file_seam cimport (
     OPEN_EXISTING, OPEN_READ_ONLY, PATH_BYTES, FileName, directory_list, directory_sync, file_close, file_open,
@@ -273,6 +274,17 @@ cdef int replay_body(Recovery* recovery, uint64_t size, uint32_t count) noexcept
 
 # ---- one segment ----
 
+cdef void describe_damage(StorageError* error, const Scan* scan, int32_t detail) noexcept nogil:
+    """Report damage at the end of the segment's valid batches."""
+    storage_error_set(error, STORAGE_CORRUPT, 0, scan.at, scan.path)
+    error.detail = DETAIL_SHORT if scan.size < scan.capacity else detail
+
+
+cdef bint fail_damaged(Wal* wal, const Scan* scan) noexcept nogil:
+    describe_damage(&wal.error, scan, DETAIL_NONE)
+    return False
+
+
 cdef bint scan_open(Wal* wal, Scan* scan, uint64_t sequence) noexcept nogil:
     """Open a segment and check its header."""
     cdef SegmentHeader header
@@ -356,6 +368,7 @@ cdef bint scan_batch(Wal* wal, Scan* scan, Recovery* recovery, uint32_t* flags, 
     result = replay_body(recovery, header.body_bytes, header.record_count)
     if result != 0:
         wal_fail(wal, result, 0, scan.at, scan.path)
+        wal.error.detail = DETAIL_NONSENSE
         return False
     flags[0] = header.flags
     scan_step(scan, &header)
@@ -405,7 +418,7 @@ cdef bint scan_rest(Wal* wal, Scan* scan) noexcept nogil:
     if result != 0:
         wal_fail_errno(wal, result, at, scan.path)
     elif scan.synced > scan.at:
-        wal_fail(wal, STORAGE_CORRUPT, 0, scan.at, scan.path)
+        fail_damaged(wal, scan)
     return wal.error.code == 0
 
 
@@ -421,8 +434,7 @@ cdef bint scan_segment(Wal* wal, Scan* scan, Recovery* recovery) noexcept nogil:
             scan.closed = True
             return True
     if scan.batches == 0:
-        wal_fail(wal, STORAGE_CORRUPT, 0, scan.at, scan.path)   # a segment is visible only with its first batch
-        return False
+        return fail_damaged(wal, scan)      # a segment is visible only with its first batch
     return scan_rest(wal, scan)
 
 
@@ -503,8 +515,6 @@ cdef bint delete_leftovers(Wal* wal, const Vec[uint64_t]* sequences) noexcept no
         # also makes the name of the last segment durable, if the crash came before that
         result = directory_sync(wal.directory.path)
         wal.syncs += 1
-    if result == 0:
-        result = directory_mark_log(wal.directory)
     if result != 0:
         wal_fail_errno(wal, result, 0, path)
     return result == 0
@@ -573,6 +583,31 @@ cdef bint hand_over(Wal* wal, Recovery* recovery) noexcept nogil:
     return True
 
 
+cdef bint lacks_only_closing(Wal* wal, const Scan* before_last, Scan* last, Recovery* recovery) noexcept nogil:
+    """Check that the last segment's first batch follows the batch that would close the segment before it.
+
+    If it does not, the earlier file has lost batches, and the error must name that file.
+    """
+    cdef BatchHeader header
+    cdef bint found = False
+    last.number = 0
+    if not scan_read(wal, last, &header, &recovery.body, &found):
+        return False
+    return not found or header.number == before_last.number + 1 or fail_damaged(wal, before_last)
+
+
+cdef bint reaches_mark(Wal* wal, const Scan* last) noexcept nogil:
+    """Check that the log has every batch that the mark records, or that the caller accepts the loss."""
+    if last.number > wal.reached:
+        return True
+    wal.lost_batches = wal.reached + 1 - last.number
+    if wal.may_lose != NULL and wal.may_lose(wal.may_lose_context, wal.directory, &wal.recovered):
+        describe_damage(&wal.tolerated, last, DETAIL_BEFORE_MARK)
+        return True
+    describe_damage(&wal.error, last, DETAIL_BEFORE_MARK)
+    return False
+
+
 cdef bint read_segments(
         Wal* wal, const Vec[uint64_t]* sequences, size_t first, Scan* before_last, Scan* last, Recovery* recovery
 ) noexcept nogil:
@@ -585,12 +620,15 @@ cdef bint read_segments(
         recovery.sequence = sequences.data[i]
         if i == first:
             recovery.oldest_needed = wal.oldest_needed
+        if before_last.fd >= 0 and not before_last.closed and not lacks_only_closing(wal, before_last, last, recovery):
+            return False
         last.number = number
         if not scan_segment(wal, last, recovery):
             return False
         if before_last.fd >= 0 and not before_last.closed and last.batches > 1:
-            wal_fail(wal, STORAGE_CORRUPT, 0, before_last.at, before_last.path)
-            return False
+            return fail_damaged(wal, before_last)
+        if last.size < last.capacity:
+            describe_damage(&wal.tolerated, last, DETAIL_SHORT)
         if i + 1 == sequences.size:
             break
         if not note_uses(wal, last.sequence, recovery):
@@ -602,8 +640,7 @@ cdef bint read_segments(
         elif last.closed:
             file_close(last.fd)
         else:
-            wal_fail(wal, STORAGE_CORRUPT, 0, last.at, last.path)
-            return False
+            return fail_damaged(wal, last)
         last.fd = -1
     if last.closed or sequences.data[first] > recovery.oldest_needed:
         wal_fail(wal, STORAGE_BAD_DIRECTORY, 0, 0, wal.directory.path)      # the newest, or the oldest, are gone
@@ -677,6 +714,7 @@ cdef bint recovery_run(Wal* wal, const Vec[uint64_t]* sequences) noexcept nogil:
     while first > 0 and sequences.data[first - 1] + 1 == sequences.data[first]:
         first -= 1
     done = read_needed_segments(wal, sequences, first, &before_last, &last, &recovery) and hand_over(wal, &recovery)
+    done = done and reaches_mark(wal, &last)
     wal.oldest_needed = recovery.oldest_needed
     if done and wal.read_only:
         wal.sequence = last.sequence

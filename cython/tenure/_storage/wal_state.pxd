@@ -7,6 +7,7 @@ from tenure._raft.types cimport Entry, HardState, Snapshot
 from tenure._storage.directory cimport Directory
 from tenure._storage.error cimport StorageError
 from tenure._storage.group_logs cimport GroupLog
+from tenure._storage.mark cimport Mark
 
 cdef struct RecoveredGroup:
     uint32_t group
@@ -22,6 +23,9 @@ cdef struct SegmentUse:
 cdef struct ClosedSegment:
     uint64_t sequence
     Vec[SegmentUse] uses
+
+# Whether a log that ends before its mark may be opened all the same. `groups` is what is left of it.
+ctypedef bint (*MayLose)(void* context, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil
 
 cdef struct Wal:
     # Private to wal.pyx, segment.pyx and wal_recovery.pyx. Offsets of the current segment: synced <= tail <= capacity.
@@ -50,5 +54,12 @@ cdef struct Wal:
     bint has_snapshots
     Vec[RecoveredGroup] recovered
     uint64_t torn_offset
+    Mark mark
+    bint has_vote               # the batch changes a term, a vote or a promise bound, so its mark is synced
+    uint64_t reached            # the mark that recovery compares the log with; 0 = none
+    MayLose may_lose            # null: never
+    void* may_lose_context
+    StorageError tolerated      # damage in spite of which the log was opened; code 0 = none
+    uint64_t lost_batches       # by how many batches the log ended before the mark
     uint64_t syncs
     uint64_t bytes

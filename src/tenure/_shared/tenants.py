@@ -30,7 +30,15 @@ __all__ = ["ENGINE_CHANGES", "ENGINE_QUERIES", "ENGINE_VALUES", "LAST_WORD_S", "
 
 # What attached processes may use of the engine.
 ENGINE_VALUES = {"applied_index", "cluster", "directory", "leader", "member_id", "port", "redis_address", "state"}
-ENGINE_QUERIES = {"configuration", "peers", "status", "take_snapshot", "verify_leader", "wait_for_leader"}
+ENGINE_QUERIES = {
+    "_replace_snapshot",
+    "configuration",
+    "peers",
+    "status",
+    "take_snapshot",
+    "verify_leader",
+    "wait_for_leader",
+}
 ENGINE_CHANGES = {
     "add_learner",
     "add_voter",

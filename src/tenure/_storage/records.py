@@ -79,4 +79,4 @@ class Segment(NamedTuple):
     end: int  # the end of its last intact batch
     batches: int
     closed: bool
-    torn: bool  # unacknowledged bytes follow `end`
+    torn: bool  # bytes that are no valid batch follow `end`

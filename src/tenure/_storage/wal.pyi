@@ -15,6 +15,7 @@ class WriteAheadLog:
         *,
         segment_bytes: int = ...,
         sync: bool = True,
+        marked: bool = False,
     ) -> None: ...
     def add(
         self,

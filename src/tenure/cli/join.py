@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._configuration.settings_file import MemberAddresses, Settings, config_table, parse_config, parse_settings
 from tenure._process.fork_gate import get_logger
+from tenure._storage.error import REMEDIES
 from tenure.admin import AdminClient, client_tls
 from tenure.admin.address import split_address
 from tenure.admin.invitation import NOT_SHARED, SHARE_MARK, invitation_of
@@ -142,7 +143,7 @@ def recall(directory: Path) -> Mapping[str, Any] | None:
     except OSError as error:
         raise StorageError(f"cannot read {path}: {error}", path=str(path), errno=error.errno) from error
     except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise StorageError(f"{path} is damaged: {error}", path=str(path)) from None
+        raise StorageError(f"{path} is damaged: {error}. {REMEDIES}", path=str(path)) from None
     invitation: Mapping[str, Any] = found["invitation"]
     return invitation
 

@@ -3,7 +3,7 @@
 Both only read; the member must not be running. The exit codes are a contract with scripts:
 
     0   intact
-    1   intact except for a torn tail: part of an unacknowledged write, which the next start cuts off
+    1   intact except for a torn tail: an incomplete last write, which the next start cuts off
     2   bad arguments
     3   damaged
     4   not decided: not a member's directory, in use, of a newer format, or unreadable
@@ -12,6 +12,7 @@ Both only read; the member must not be running. The exit codes are a contract wi
 
 from __future__ import annotations
 
+import errno
 import io
 import json
 import re
@@ -32,11 +33,14 @@ if TYPE_CHECKING:
 
     from tenure._storage.inspection import LogReader
     from tenure._storage.records import Batch, Record, RecoveredGroup, Segment
+    from tenure.errors import CorruptLog
 
 __all__ = ["log"]
 
 SNAPSHOT = re.compile(r"snap-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{16})")
 ENTRY_KINDS = {0: "normal", 1: "conf_change", 2: "conf_change_v2", 3: "founding", 4: "host"}
+SHORT = "damaged: the file is shorter than its header says"
+BEFORE_MARK = "damaged: the log ends there, but later writes had been synced"
 
 
 class Exit(IntEnum):
@@ -130,14 +134,19 @@ def dump(directory: str, as_json: bool, group: int | None, first: int, last: int
     code = Exit.WHOLE
     with other_errors_exit_undecided(directory), LogReader(directory) as reader:
         try:
+            number = 0
             for segment, batch in batches(reader, data=data):
+                number = batch.number
                 for record in filter(wanted, batch.records):
                     say(json_of(segment, batch, record, data) if as_json else line_of(segment, batch, record, data))
-            if reader.segments and reader.segment.torn:
+            if reader.segments and number < reader.reached:
+                warn(Finding(reader.segment.name, reader.segment.end, BEFORE_MARK))
+                code = Exit.DAMAGED
+            elif reader.segments and reader.segment.torn:
                 warn(Finding(reader.segment.name, reader.segment.end, "a torn tail; the next start cuts it off"))
                 code = Exit.TORN
         except CorruptLog as error:
-            warn(Finding(str(error.path), error.offset, "damaged"))
+            warn(Finding(str(error.path), error.offset, what_is_wrong(error)))
             code = Exit.DAMAGED
         sys.exit(code)
 
@@ -162,8 +171,10 @@ def check_directory(directory: str) -> CheckResult:
             if torn:
                 name = result.segments[-1]["name"]
                 result.torn = Finding(name, torn, "a torn tail; the next start cuts it off")
+            short = (one for one in result.segments if one["size"] < one["capacity"])
+            result.damage += [Finding(one["name"], one["size"], SHORT) for one in short]
         except CorruptLog as error:
-            result.damage.append(Finding(Path(str(error.path)).name, error.offset, "damaged"))
+            result.damage.append(Finding(Path(str(error.path)).name, error.offset, what_is_wrong(error)))
         except NewerFormat:
             raise
         except StorageError as error:
@@ -182,6 +193,12 @@ def check_directory(directory: str) -> CheckResult:
     return result
 
 
+def what_is_wrong(error: CorruptLog) -> str:
+    """The error's message, without the file and the offset."""
+    text = str(error).removeprefix(f"{error.path} ").removesuffix("; nothing was changed")
+    return text.replace(f" at offset {error.offset}", "").removeprefix("is ")
+
+
 def summary(reader: LogReader, sequence: int) -> dict[str, Any]:
     reader.open_segment(sequence)
     while reader.next_batch() is not None:
@@ -192,7 +209,7 @@ def summary(reader: LogReader, sequence: int) -> dict[str, Any]:
 def check_snapshots(result: CheckResult, cluster_id: bytes, groups: dict[int, RecoveredGroup]) -> None:
     """Verify every snapshot, and check that each compacted log has a snapshot to start from."""
     from tenure._storage.snapshot_file import SnapshotFolder
-    from tenure.errors import CorruptLog, ForeignCluster
+    from tenure.errors import CorruptLog, ForeignCluster, StorageError
 
     folder = SnapshotFolder(result.directory, cluster_id)
     joined = set()
@@ -212,6 +229,11 @@ def check_snapshots(result: CheckResult, cluster_id: bytes, groups: dict[int, Re
         except ForeignCluster:
             found |= {"sound": False}
             result.damage.append(Finding(path.name, None, "of another cluster"))
+        except StorageError as error:
+            if error.errno != errno.EIO:
+                raise
+            found |= {"sound": False}
+            result.damage.append(Finding(path.name, None, "unreadable"))
         result.snapshots.append(found)
     for group, log_of in groups.items():
         if log_of.snapshot is not None and group not in joined:

@@ -1,5 +1,7 @@
 """`tenure recover`: a new cluster from one surviving member, when the majority of the old one is lost for good.
 
+The member's directory may be damaged. What is intact is used, and the command says what is lost.
+
 Exit codes: 0 done, 1 the directory cannot be used, 2 invalid arguments or no confirmation.
 """
 
@@ -75,7 +77,10 @@ OWN_MACHINE = (
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def recover(directory: str, member_id: int | None, address: str, confirmed: bool, as_json: bool) -> None:
-    """Found a new cluster from the DIRECTORY of one member, or from a copy of it. The member must be stopped."""
+    """Found a new cluster from the DIRECTORY of one member, or from a copy of it. The member must be stopped.
+
+    Of a damaged DIRECTORY, it takes the newest intact snapshot and the intact log behind it, and says what is lost.
+    """
     from tenure.admin.address import split_address
     from tenure.engine._directory import recovery
     from tenure.engine._directory.machine_file import has_python_machine
@@ -96,6 +101,8 @@ def recover(directory: str, member_id: int | None, address: str, confirmed: bool
         made = recovery.recover(directory, member_id, address)
     except TenureError as error:
         leave(f"tenure: {error}", EXIT_REFUSED)
+    if confirmed and made.damage:
+        click.echo("\n".join(made.damage), err=True)
     if as_json:
         click.echo(
             json.dumps(
@@ -106,6 +113,7 @@ def recover(directory: str, member_id: int | None, address: str, confirmed: bool
                     "kept": str(made.kept),
                     **({"groups": made.groups} if made.groups > 1 else {}),
                     **({"share": list(made.share)} if made.share else {}),
+                    **({"damage": made.damage} if made.damage else {}),
                 }
             )
         )
@@ -131,7 +139,7 @@ def confirm(directory: str, survivor: Survivor) -> None:
             directory=directory,
             id=survivor.member_id,
             cluster=survivor.cluster_id,
-            logs=describe_logs(survivor),
+            logs="\n".join([*survivor.damage, describe_logs(survivor)]),
         ),
         err=True,
     )

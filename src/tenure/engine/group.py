@@ -469,8 +469,17 @@ class GroupEngine:
             self._calls.pause(deadline_ns)
         return covered
 
-    def _request_snapshot(self, deadline_ns: int) -> int:
-        code, index, _, leader, _ = self._calls.call(Call.CONTROL, SNAPSHOT, None, 0, deadline_ns)
+    def _replace_snapshot(self, index: int, *, timeout: Duration | None = None) -> None:
+        """Take a snapshot even if nothing has changed, because the file of the one at `index` is damaged."""
+        deadline_ns, taken = self._calls.deadline_ns(timeout), self._core.gauges()["snapshots"]
+        self._request_snapshot(deadline_ns, damaged=index)
+        while (gauges := self._core.gauges())["snapshots"] == taken and gauges["snapshot_index"] <= index:
+            if 0 <= deadline_ns <= time.monotonic_ns():
+                raise Timeout("the snapshot that replaces a damaged one is not durable yet")
+            self._calls.pause(deadline_ns)
+
+    def _request_snapshot(self, deadline_ns: int, damaged: int = 0) -> int:
+        code, index, _, leader, _ = self._calls.call(Call.CONTROL, SNAPSHOT, None, damaged, deadline_ns)
         if code != OK:
             raise self._calls.error(Call.CONTROL, code, leader)
         if index == 0 and self._config.snapshot_every == 0:

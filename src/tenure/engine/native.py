@@ -236,17 +236,25 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             by_itself=config.replace_lost_members,
         )
         others = [gevent_aware(one) for one in core.further]
-        losses = [Leadership(one, lifecycle, group=number) for number, one in enumerate(others, 1)]
+        losses = [
+            Leadership(one, lifecycle, group.keep_better_copy, group=number) for number, one in enumerate(others, 1)
+        ]
         self._at_failure: list[Callable[[], None]] = []
         follow = following(group, status, self._replacer, self._at_failure)
         explain = partial(self._redis.explain, status.diagnosis)
         self._full_store = FullStore(core.member_id, (machines.first, *machines.other_groups))
-        events = EventPump(core, lifecycle, follow, other_groups=losses, explain=explain, check=self._full_store.check)
+        check = partial(call_all, self._full_store.check, self._replacer.check_again)
+        events = EventPump(core, lifecycle, follow, other_groups=losses, explain=explain, check=check)
         max_bytes = config.options()["max_unit_bytes"] if machines.in_python is None else config.max_message_bytes
 
         def member(core: GroupCore, events: Leadership) -> dict[str, Any]:
             outcomes = Outcomes(
-                group.addresses, max_bytes, lambda: failure_name(core.gauges()["failed"]), core.gauges, status.diagnosis
+                group.addresses,
+                max_bytes,
+                lambda: failure_name(core.gauges()["failed"]),
+                core.gauges,
+                status.diagnosis,
+                core.failed_file,
             )
             calls = Submissions(core, lifecycle, group, outcomes, config)
             known = {"lifecycle": lifecycle, "config": config, "addresses": group.addresses}
@@ -461,7 +469,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
     def _close_for_successor(self) -> None:
         """Close a failed member, so that its directory can be opened again. Its calls go on raising its failure."""
         if self._lifecycle.failure is None:
-            self._lifecycle.failure = partial(stopped_by, self.status().failure)
+            self._lifecycle.failure = partial(stopped_by, self.status().failure, self._core.failed_file())
         self._lifecycle.close(graceful=False)
 
     def __enter__(self) -> Self:
@@ -491,6 +499,7 @@ def following(
     """Return the handler for the host's events."""
 
     def follow(kind: int, code: int) -> None:
+        group.keep_better_copy(kind, code)
         if kind == EVENT_MEMBERS:
             group.refresh()
         elif kind == EVENT_MEMBERSHIP_STATUS:
@@ -502,6 +511,11 @@ def following(
         replacer.check()
 
     return follow
+
+
+def call_all(*functions: Callable[[], None]) -> None:
+    for function in functions:
+        function()
 
 
 def call_once(functions: list[Callable[[], None]]) -> None:

@@ -103,13 +103,12 @@ class Backup:
         self._engine, self._store, self._timeout_s = engine, store, timeout_s
         self._taken = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
         self._folder = SnapshotFolder(engine.directory, cluster_uuid(engine.cluster).bytes)
-        self._groups = len(engine.groups) if store is None else 1
+        self._groups = engine.groups if store is None else (engine,)
         if store is None:
             for group in engine.groups:
                 group.linearizable_read(timeout=timeout_s)
         self._unfinished_import = self._has_unfinished_import()
-        for one in engine.groups if store is None else [engine]:
-            one.take_snapshot(timeout=SNAPSHOT_S)
+        self._indexes = [one.take_snapshot(timeout=SNAPSHOT_S) for one in self._groups]
 
     def _has_unfinished_import(self) -> bool:
         """The read of a store is also its fence."""
@@ -122,8 +121,8 @@ class Backup:
         """Write the archive to a stream, which need not be seekable."""
         snapshots = []
         with new_archive(output) as archive:
-            for group in range(self._groups):
-                file, index, term = self._open_newest(group)
+            for group in range(len(self._groups)):
+                file, index, term = self._open_intact(group)
                 with file, archive.open(snapshot_name(group, index, term), "w", force_zip64=True) as member:
                     shutil.copyfileobj(file, member, CHUNK_BYTES)
                 snapshots.append((index, term))
@@ -135,10 +134,29 @@ class Backup:
             )
             add_manifest(archive, manifest)
 
+    def _open_intact(self, group: int) -> tuple[IO[bytes], int, int]:
+        """As `_open_newest`. But if the file is damaged or gone, the member first writes another from its memory."""
+        try:
+            return self._open_newest(group)
+        except (OSError, StorageError):
+            member = self._groups[group]
+            member._replace_snapshot(member.take_snapshot(timeout=SNAPSHOT_S), timeout=SNAPSHOT_S)
+            return self._open_newest(group)
+
+    def _newest(self, group: int) -> tuple[int, int]:
+        """An older snapshot than the one that was taken would lack acknowledged writes."""
+        newest = max(self._folder.list(group), default=(0, 0))
+        if newest[0] < self._indexes[group]:
+            directory = self._engine.directory
+            raise StorageError(
+                f"the snapshot at index {self._indexes[group]} is missing in {directory}", path=directory
+            )
+        return newest
+
     def _open_newest(self, group: int) -> tuple[IO[bytes], int, int]:
         """The group's newest snapshot, verified. Once it is open, the member may delete it."""
         while True:
-            index, term = newest = self._folder.list(group)[-1]
+            index, term = newest = self._newest(group)
             try:
                 with contextlib.ExitStack() as stack:
                     path = Path(self._engine.directory, snapshot_name(group, index, term))
@@ -147,7 +165,7 @@ class Backup:
                     stack.pop_all()
                     return file, index, term
             except (OSError, StorageError):
-                if self._folder.list(group)[-1] == newest:
+                if self._newest(group) == newest:
                     raise
 
 

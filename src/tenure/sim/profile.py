@@ -45,6 +45,7 @@ FAULTS = (
     "put_back",
     "replace",
     "slow_link",
+    "damage",
 )
 
 
@@ -151,6 +152,7 @@ class Profile:
     put_back_every_ns: int = 0  # never drawn: only a scenario restarts a member from that copy
     replace_every_ns: int = 0  # an operator replaces a voter that lost its disk with a spare
     slow_link_every_ns: int = 0  # messages wait behind a large frame; links are chosen as for a partition
+    damage_every_ns: int = 0  # a voter's log loses its last entries, while one can be spared; only with `founding`
     fault_min_ns: int = 50 * MS
     fault_max_ns: int = 3 * S
     pause_min_ns: int = 20 * MS  # of a pause, and of a clock that cannot be read
@@ -370,6 +372,7 @@ PROFILES: dict[str, Profile] = {
     "transfers": _TRANSFERS,
     "membership": _MEMBERSHIP,
     "founding": _FOUNDING,
+    "damage": dataclasses.replace(_FOUNDING, wipe_every_ns=0, damage_every_ns=500 * MS, partition_every_ns=1 * S),
     "swarm": _SWARM,
     "swarm5": dataclasses.replace(_SWARM, members=5),
     "swarm-plain-raft": dataclasses.replace(_SWARM, pre_vote=False, check_quorum=False, change_every_ns=0),

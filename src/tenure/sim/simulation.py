@@ -81,7 +81,13 @@ GUARDS: dict[str, int] = {
 }
 
 # Planted bugs of the host, which show that the checks work. Only the liveness bound can find those that break no rule.
-PLANTED: dict[str, int] = {"lost-wakeup": 40, "lease-by-progress": 57, "slow-leader-stays": 62, "backlog-stays": 63}
+PLANTED: dict[str, int] = {
+    "lost-wakeup": 40,
+    "lease-by-progress": 57,
+    "slow-leader-stays": 62,
+    "backlog-stays": 63,
+    "no-mark": 61,
+}
 _SWITCHES = {**GUARDS, **PLANTED}
 
 FOR_EVER_NS = 1 << 62

@@ -133,10 +133,10 @@ def test_a_write_that_a_new_leader_holds_back_is_answered_when_the_member_fails(
         """False if the member has voted before the fault was in place."""
         faults.clear()
         with open_alone(tmp_path / str(next(numbers)), free_addresses([1])[1]) as engine, ThreadPoolExecutor(1) as pool:
-            faults.configure("stall_sync=2:until_told,fail_sync=2:EIO")  # the first is of the vote
+            faults.configure("stall_sync=3:until_told,fail_sync=3:EIO")  # the first are of the vote and its mark
             try:
                 wait_until(
-                    lambda: engine.applied_index or (engine.state is State.LEADER and faults.calls()["sync"] >= 2)
+                    lambda: engine.applied_index or (engine.state is State.LEADER and faults.calls()["sync"] >= 3)
                 )
                 if engine.applied_index:
                     return False

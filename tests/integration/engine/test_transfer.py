@@ -256,7 +256,7 @@ def test_a_copy_of_the_folder_made_while_a_file_is_received_starts(linked, tmp_p
     cluster, link = linked()
     _, last = run_ahead(cluster, 6000, keys=KEYS, size=SIZE)
     link.pass_only(0.3)
-    shutil.copytree(link.folder, tmp_path / "copy")
+    shutil.copytree(link.folder, tmp_path / "copy", ignore=shutil.ignore_patterns("reached"))  # it may be ahead
     cluster.kill(BEHIND)
     shutil.rmtree(link.folder)
     (tmp_path / "copy").rename(link.folder)

@@ -24,6 +24,9 @@ class FakeCore:
     def hurry(self):
         self.hurried.set()
 
+    def failed_file(self):
+        return None
+
     def next_event(self, deadline_ns):
         if self.events:
             return (*self.events.pop(0), 0)

@@ -133,10 +133,10 @@ def test_what_is_no_roster_is_damage(tmp_path, content):
         {"cluster_id": 5},
     ],
 )
-def test_a_file_with_a_right_checksum_and_wrong_contents_is_damage(tmp_path, change):
+def test_a_file_with_a_right_checksum_and_wrong_contents_is_refused(tmp_path, change):
     table = module.roster_json(THREE) | change
     (tmp_path / "members").write_text(json.dumps({"version": 1, "checksum": module.checksum(table), "roster": table}))
-    with pytest.raises(StorageError, match="damaged"):
+    with pytest.raises(StorageError, match="intact, but not valid"):
         read(tmp_path)
 
 

@@ -27,8 +27,8 @@ def folder(tmp_path):
 def open_log(folder):
     opened = []
 
-    def opener(path=folder, *, cluster=CLUSTER, host=HOST, segment_bytes=SMALL, sync=True):
-        log = WriteAheadLog(path, cluster, host, segment_bytes=segment_bytes, sync=sync)
+    def opener(path=folder, *, cluster=CLUSTER, host=HOST, segment_bytes=SMALL, sync=True, marked=False):
+        log = WriteAheadLog(path, cluster, host, segment_bytes=segment_bytes, sync=sync, marked=marked)
         opened.append(log)
         return log
 

@@ -98,7 +98,7 @@ def test_a_damaged_identity_is_refused_at_every_bit(open_log, folder):
         broken = bytearray(identity)
         broken[position // 8] ^= 1 << position % 8
         (folder / "identity").write_bytes(broken)
-        with pytest.raises(errors.StorageError, match="not a complete tenure data directory"):
+        with pytest.raises(errors.StorageError, match="identity is damaged"):
             open_log()
 
 

@@ -3,7 +3,8 @@
 The bytes are a program of messages, ticks, requests and acknowledgements of writes. The fields of a message are given relative
 to what the member has, so that few bytes reach deep; a mask says which of them are not what an honest peer would send.
 
-A peer that breaks the protocol may make the member fail (ERR_INVARIANT), never more than that. As long as it has not failed:
+A peer that breaks the protocol may make the member fail (ERR_INVARIANT, ERR_LEADER_LACKS), never more than that. As long as it
+has not failed:
 
     applied <= applying <= committed <= last;  stable <= persisting <= last;  term and commit never fall
     a vote is not changed within its term; entries and commits are handed out without a gap; only a leader has a lease

@@ -11,11 +11,13 @@ from tenure._dev.proof.decider cimport decider_heard
 from tenure._dev.proof.machine cimport machine_read
 from tenure._dev.proof.monitor cimport violate
 from tenure._dev.proof.operations cimport operation_answer
+from tenure._dev.proof.raft.leader_check cimport leader_check_read
 from tenure._dev.proof.raft.types cimport OK, Entry, ReadState
 from tenure._dev.proof.world cimport (
     STATUS_FAIL,
     STATUS_OK,
     STATUS_UNKNOWN,
+    VIOLATION_CORE_FAILED,
     VIOLATION_READ_INDEX,
     Member,
     Proposal,
@@ -64,6 +66,9 @@ cdef void answer_read_state(World* w, Member* m, const ReadState* state) noexcep
                 return
             if state.index < m.reads.data[i].least:
                 violate(w, VIOLATION_READ_INDEX, m, 0, state.index, m.reads.data[i].least)
+            if not leader_check_read(m.raft, m.reads.data[i].committed, state.index):
+                violate(w, VIOLATION_CORE_FAILED, m, <uint64_t>m.raft.failed, m.raft.term, m.raft.log.committed)
+                return
             m.reads.data[i].index = state.index
             m.reads.data[i].confirmed = True
             answer_reads(w, m)

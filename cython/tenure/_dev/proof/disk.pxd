@@ -9,6 +9,8 @@ cdef void disk_schedule(World* w, Member* m) noexcept nogil        # starts a sy
 cdef size_t disk_synced(World* w, Member* m, uint64_t number) noexcept nogil       # how many of `writes` are durable now
 cdef size_t disk_crash(World* w, Member* m, uint64_t luck) noexcept nogil          # how many of `writes` survive
 cdef void disk_wipe(Member* m) noexcept nogil      # erases everything; the process must be stopped
+# Drops the last entries; the process must be stopped. Returns whether a start would notice that by the mark.
+cdef bint disk_damage(Member* m, uint64_t entries) noexcept nogil
 # Whether no vote and no entry is durable. For a voter, that means a lost disk.
 cdef bint disk_is_blank(const Member* m) noexcept nogil
 cdef void disk_copy(World* w, Member* m) noexcept nogil    # replaces an earlier copy

@@ -1,7 +1,8 @@
 """A member's log on a simulated disk. A sync is usually fast, but it can be slow, stall for a long time, or fail.
 
 Writes become durable in order, by whole Readys. A crash destroys the unsynced writes, except for a prefix that reached the disk
-anyway. One sync runs at a time, and covers the writes that were queued when it began.
+anyway. One sync runs at a time, and covers the writes that were queued when it began. After each sync, the mark
+records where the log ends. Damage takes entries from the end of the log, and leaves the mark.
 
     durable[i].index == durable_offset + 1 + i        snapshot.index >= durable_offset
 """
@@ -12,10 +13,12 @@ from libc.string cimport memset
 from tenure._core.blob cimport blob_release
 from tenure._core.vec cimport Vec
 from tenure._dev.proof.monitor cimport violate
+from tenure._dev.proof.raft.guards cimport guard_on
 from tenure._dev.proof.raft.types cimport FOUNDERS_LOST_DISK, Entry, entries_push, entries_release, messages_release
 from tenure._dev.proof.world cimport (
     COUNT_LOST_WRITES,
     EV_SYNCED,
+    PLANTED_NO_MARK,
     VIOLATION_LOG_ORDER,
     DiskWrite,
     Event,
@@ -95,6 +98,8 @@ cdef size_t disk_synced(World* w, Member* m, uint64_t number) noexcept nogil:
     while done < m.writes.size and m.writes.data[done].number <= number:
         make_durable(w, m, &m.writes.data[done])
         done += 1
+    if guard_on(w.guards_off, PLANTED_NO_MARK):
+        m.mark = disk_last_index(m)
     return done
 
 
@@ -105,14 +110,26 @@ cdef size_t disk_crash(World* w, Member* m, uint64_t luck) noexcept nogil:
     w.counters[<int>COUNT_LOST_WRITES] += <int64_t>(m.writes.size - survive)
     for i in range(survive):
         make_durable(w, m, &m.writes.data[i])
+    m.mark = min(m.mark, disk_last_index(m))    # a real mark counts batches, so entries that were replaced are no loss
     return survive
 
 
 cdef void disk_wipe(Member* m) noexcept nogil:
     drop_all(m)
     memset(&m.hard, 0, sizeof(m.hard))
-    m.durable_offset = 0
+    m.durable_offset = m.mark = 0
     m.snapshot = NULL
+
+
+cdef bint disk_damage(Member* m, uint64_t entries) noexcept nogil:
+    cdef uint64_t first_kept = m.durable_offset + 1 if m.snapshot == NULL else m.snapshot.index
+    m.damaged_index = disk_last_index(m)
+    while entries and disk_last_index(m) > first_kept:
+        entries -= 1
+        m.durable.size -= 1
+        blob_release(m.durable.data[m.durable.size].data)
+    m.hard.commit = min(m.hard.commit, disk_last_index(m))
+    return disk_last_index(m) < m.mark
 
 
 cdef bint disk_is_blank(const Member* m) noexcept nogil:
@@ -139,6 +156,7 @@ cdef void disk_put_back(World* w, Member* m) noexcept nogil:
     m.durable_offset = m.copied_offset
     m.snapshot = m.copied_snapshot
     share(w, &m.copied, &m.durable)
+    m.mark = min(m.mark, disk_last_index(m))    # the copy has its own mark
 
 
 cdef void disk_drop_log(Member* m, uint64_t index) noexcept nogil:

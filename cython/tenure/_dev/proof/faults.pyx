@@ -13,6 +13,7 @@ from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memset
 
 from tenure._dev.proof.membership_faults cimport changes_can_spare, changes_decide, changes_replace
+from tenure._dev.proof.disk cimport disk_last_index
 from tenure._dev.proof.harm cimport harm_do
 from tenure._dev.proof.raft.types cimport LEADER
 from tenure._dev.proof.world cimport (
@@ -23,6 +24,7 @@ from tenure._dev.proof.world cimport (
     FAULT_CLOCK_RATE,
     FAULT_COPY,
     FAULT_CRASH,
+    FAULT_DAMAGE,
     FAULT_DISK_FAILURE,
     FAULT_FORGET,
     FAULT_KINDS,
@@ -178,6 +180,17 @@ cdef bint decide_change(World* w, Fault* fault, const Member* leader) noexcept n
     return changes_decide(w, fault, &leader.raft.configuration)
 
 
+cdef bint decide_damage(World* w, Fault* fault, const Member* m, const Member* leader) noexcept nogil:
+    """Damage one member at a time: the previous one must have been replaced, or have caught up."""
+    cdef int32_t i
+    for i in range(w.count):
+        if not w.members[i].wiped and disk_last_index(&w.members[i]) < w.members[i].damaged_index:
+            return False
+    fault.value = 1 + random_below(&w.faults_random, 30)
+    fault.until_ns = w.now_ns + random_between(&w.faults_random, w.profile.down_min_ns, w.profile.down_max_ns)
+    return w.max_applied != 0 and changes_can_spare(w, m, leader)
+
+
 cdef bint decide(World* w, Fault* fault) noexcept nogil:
     """Fill in the rest of a fault of this kind. Returns False if it cannot happen now."""
     cdef Member* leader = current_leader(w)
@@ -213,6 +226,8 @@ cdef bint decide(World* w, Fault* fault) noexcept nogil:
     elif fault.kind == FAULT_WIPE:
         fault.until_ns = w.now_ns + random_between(&w.faults_random, w.profile.down_min_ns, w.profile.down_max_ns)
         return changes_can_spare(w, m, leader)
+    elif fault.kind == FAULT_DAMAGE:
+        return decide_damage(w, fault, m, leader)
     elif fault.kind == FAULT_REPLACE:
         if leader == NULL:
             return False

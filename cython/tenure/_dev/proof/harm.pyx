@@ -6,7 +6,7 @@ A fault's end is scheduled when the fault begins, so that the cluster always rec
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
 from tenure._dev.proof.membership_faults cimport changes_propose
-from tenure._dev.proof.disk cimport disk_copy, disk_put_back, disk_wipe
+from tenure._dev.proof.disk cimport disk_copy, disk_damage, disk_put_back, disk_wipe
 from tenure._dev.proof.host cimport (
     host_crash,
     host_forget_leader,
@@ -36,6 +36,7 @@ from tenure._dev.proof.world cimport (
     FAULT_CLOCK_RATE,
     FAULT_COPY,
     FAULT_CRASH,
+    FAULT_DAMAGE,
     FAULT_DISK_FAILURE,
     FAULT_DISK_STALL,
     FAULT_FORGET,
@@ -172,6 +173,12 @@ cdef void harm_do(World* w, const Fault* fault) noexcept nogil:
         host_crash(w, m, 0)
         disk_wipe(m)
         m.wiped = True
+        world_schedule(w, fault.until_ns, EV_RESTART, m.at)
+    elif fault.kind == FAULT_DAMAGE:
+        host_crash(w, m, 0)
+        if disk_damage(m, <uint64_t>fault.value):
+            disk_wipe(m)    # the start is refused, so the operator empties the directory
+            m.wiped = True
         world_schedule(w, fault.until_ns, EV_RESTART, m.at)
     elif fault.kind == FAULT_COPY:
         disk_copy(w, m)

@@ -177,6 +177,7 @@ cdef void read_index(World* w, Member* m, int64_t operation) noexcept nogil:
     read.read_id = w.next_read_id
     read.operation = operation
     read.least = w.max_applied
+    read.committed = m.raft.log.committed
     if w.profile.grants_wanted_ns:
         raft_want_grants(m.raft, w.profile.grants_wanted_ns, host_reading(w, m))
     world_input(w, INPUT_READ, m, <int64_t>read.read_id, 0)

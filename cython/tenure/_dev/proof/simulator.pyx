@@ -126,7 +126,7 @@ VIOLATIONS = {
 FAULTS = (
     "partition", "pause", "crash", "disk stall", "apply stall", "clock failure", "clock freeze", "clock rate", "transfer",
     "step down", "forget leader", "late extension", "slow disk", "disk failure", "clock jump", "change", "wipe",
-    "copy", "put back", "replace", "slow link",
+    "copy", "put back", "replace", "slow link", "damage",
 )
 MESSAGES = (
     "?", "App", "AppResp", "Heartbeat", "HeartbeatResp", "PreVote", "PreVoteResp", "Vote", "VoteResp", "Snap", "TimeoutNow",

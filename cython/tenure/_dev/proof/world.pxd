@@ -68,7 +68,8 @@ cdef enum FaultKind:
     FAULT_PUT_BACK = 18             # the member restarts from that copy; both faults are scripted, never drawn
     FAULT_REPLACE = 19              # an operator replaces a voter that lost its disk; recorded as FAULT_CHANGE
     FAULT_SLOW_LINK = 20            # messages wait behind a frame that keeps arriving; `value`: each append takes that long
-    FAULT_KINDS = 21
+    FAULT_DAMAGE = 21               # a member is killed, and its log loses its last `value` entries
+    FAULT_KINDS = 22
 
 cdef enum ViolationKind:
     VIOLATION_TWO_LEASES = 1
@@ -236,7 +237,7 @@ cdef struct ProfileC:
     int64_t clock_rate_max_ppm
     int64_t clock_jump_max_ns
     int64_t clock_jump_leader_max_ns
-    int64_t every_ns[21]
+    int64_t every_ns[22]
     int64_t fault_min_ns
     int64_t fault_max_ns
     int64_t pause_min_ns
@@ -392,6 +393,7 @@ cdef struct WaitingRead:
     int64_t operation
     uint64_t index
     uint64_t least          # the highest index that any member had applied when the read began
+    uint64_t committed      # the member's commit index then
     bint confirmed
 
 cdef struct Member:
@@ -425,6 +427,8 @@ cdef struct Member:
     int64_t restart_at_ns   # when the member restarts after that failure
     int64_t disk_stalled_until_ns
     int64_t disk_slow_until_ns
+    uint64_t mark           # where the log ended at the last sync that was reported (_storage/mark.pyx)
+    uint64_t damaged_index  # where the log ended before it was last damaged
 
     # a copy of the directory, which shares the payloads
     HardState copied_hard
@@ -672,6 +676,7 @@ cdef enum:
     # Two that keep a leader behind a slow uplink in the way: it does not step down, or it keeps what it has queued.
     PLANTED_SLOW_LEADER_STAYS = 62
     PLANTED_BACKLOG_STAYS = 63
+    PLANTED_NO_MARK = 61            # no mark is written, so damage at the end of a log passes for a torn write
 
 
 cdef inline uint64_t random_next(uint64_t* stream) noexcept nogil:

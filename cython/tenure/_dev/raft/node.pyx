@@ -43,9 +43,10 @@ from tenure._raft.raft cimport (
     raft_report_unreachable, raft_rest_ticks, raft_step, raft_step_down, raft_tick, raft_transfer,
 )
 from tenure._raft.state cimport Progress as CProgress
+from tenure._raft.leader_check cimport leader_check_read
 from tenure._raft.state cimport REMOVAL_HAND_OVER, REMOVAL_STAY, REMOVAL_STEP_DOWN, Raft, RaftConfig, Vote
 from tenure._raft.types cimport (
-    ENTRY_FOUNDING, ENTRY_NORMAL, ERR_BAD_TARGET, ERR_COMPACTED, ERR_INVARIANT, ERR_MEMORY, ERR_NO_LEADER,
+    ENTRY_FOUNDING, ENTRY_NORMAL, ERR_BAD_TARGET, ERR_COMPACTED, ERR_INVARIANT, ERR_LEADER_LACKS, ERR_MEMORY, ERR_NO_LEADER,
     ERR_NOT_LEADER, ERR_OVERLOADED, ERR_CHANGE_PENDING, ERR_STEPPED_DOWN, ERR_TOO_LARGE, ERR_TRANSFER, ERR_UNAVAILABLE,
     MAX_MEMBERS, OK, VOTE_LOST, VOTE_WON, ConfChange, VoteResult, entries_push, message_release, ready_release,
 )
@@ -90,7 +91,7 @@ cdef object error_of(int code, uint64_t lead):
         return errors.ProposalRefused(message)
     if code in (ERR_BAD_TARGET, ERR_COMPACTED, ERR_UNAVAILABLE):
         return errors.InvalidArgument(message)
-    if code in (ERR_MEMORY, ERR_INVARIANT):
+    if code in (ERR_MEMORY, ERR_INVARIANT, ERR_LEADER_LACKS):
         return errors.MemberFailed(message, cause=message)
     if code >= ERR_CHANGE_PENDING:
         return change_error(code)
@@ -498,6 +499,10 @@ cdef class RawNode:
 
     def read_index(self, uint64_t read_id, int64_t now_ns) -> None:
         check(self.raft, raft_read_index(self.raft, read_id, now_ns))
+
+    def check_read(self, uint64_t committed, uint64_t read_index) -> bool:
+        """What a host asks when a read index arrives; see `leader_check.pxd`."""
+        return leader_check_read(self.raft, committed, read_index)
 
     def transfer(self, uint64_t target, int64_t now_ns) -> None:
         check(self.raft, raft_transfer(self.raft, target, now_ns))

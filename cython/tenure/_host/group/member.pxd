@@ -31,6 +31,7 @@ from tenure._host.workers.snapshotter cimport Snapshotter
 from tenure._net.transport cimport Transport
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport Entry, Message, Snapshot
+from tenure._storage.error cimport StorageError
 from tenure._storage.snapshot_file cimport SnapshotBytes
 
 cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t count, int64_t now_ns) noexcept nogil
@@ -60,6 +61,7 @@ cdef int32_t member_rest_ticks(const Member* m) noexcept nogil
 cdef int64_t member_due_ns(const Member* m, int64_t stall_limit_ns) noexcept nogil
 cdef void member_written(Member* m, WriteJob* job, int64_t now_ns) noexcept nogil
 cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil
+cdef void member_fail_on_disk(Member* m, int32_t code, const StorageError* error) noexcept nogil
 cdef void member_release(Member* m) noexcept nogil
 
 # ---- functions that apply.pyx calls

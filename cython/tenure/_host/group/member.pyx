@@ -44,6 +44,7 @@ from tenure._raft.conf_change cimport conf_change_decode
 from tenure._raft.election cimport raft_repeat_vote_request
 from tenure._raft.freshness cimport freshness_note
 from tenure._raft.holding cimport raft_want_grants
+from tenure._raft.leader_check cimport leader_check_read
 from tenure._raft.lease_rule cimport lease_close_dependents
 from tenure._raft.raft cimport (
     raft_appended, raft_fail, raft_free, raft_last_index, raft_propose, raft_propose_conf_change, raft_read_index,
@@ -55,6 +56,8 @@ from tenure._raft.types cimport (
     LEADER, MAX_MEMBERS, OK, ConfChange, Configuration, Entry, Message, Ready, Snapshot, entry_bytes, messages_release,
     ready_release,
 )
+from tenure._storage.error cimport StorageError
+from tenure._storage.wal cimport Wal, wal_error
 
 cdef enum:
     MAX_PENDING_READS = 131072      # the most unanswered quorum reads, for all callers of this member together
@@ -305,6 +308,7 @@ cdef void member_read_batch(Member* m, const Caller* caller, uint64_t count, int
     read.read_id = m.next_read_id
     m.next_read_id += 1
     read.index = 0
+    read.committed = m.raft.log.committed
     read.code = OK
     read.confirmed = False
     read.tick = m.ticks
@@ -416,7 +420,7 @@ cdef void release_outgoing(Member* m, int64_t now_ns) noexcept nogil:
 cdef void member_written(Member* m, WriteJob* job, int64_t now_ns) noexcept nogil:
     cdef size_t i
     if job.code != 0:
-        member_fail(m, job.code, OUTCOME_UNKNOWN)
+        member_fail_on_disk(m, job.code, wal_error(<Wal*>m.writer.wal))
     for i in range(m.outgoing.size):
         if m.outgoing.data[i].number == job.number:
             m.outgoing.data[i].writing = False
@@ -488,6 +492,8 @@ cdef void take_reads(Member* m, Ready* ready) noexcept nogil:
         if read == NULL or read.confirmed:      # a ReadIndex that was resent may be answered twice
             continue
         if ready.reads.data[i].code == OK:
+            if not leader_check_read(m.raft, read.committed, ready.reads.data[i].index):
+                return
             read.confirmed = True
             read.index = ready.reads.data[i].index
             freshness_note(m.raft, read.began_ns, read.index)
@@ -649,6 +655,13 @@ cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil:
             &m.reads.data[i].caller, OUTCOME_CLOSED if code == OUTCOME_CLOSED else OUTCOME_FAILED, 0, m.raft.term, 0, NULL)
     m.reads.clear()
     emit(m, EVENT_FAILED, code)
+
+
+cdef void member_fail_on_disk(Member* m, int32_t code, const StorageError* error) noexcept nogil:
+    """The same, with the file and the errno for the message. `error` may be zeroed."""
+    if not m.stopped:
+        m.storage_error = error[0]
+        member_fail(m, code, OUTCOME_UNKNOWN)
 
 
 cdef void member_release(Member* m) noexcept nogil:

@@ -9,6 +9,7 @@ turns into results or exceptions. Any thread may call anything. A forked child m
 submissions raise `ForkedProcess`.
 """
 
+import os
 import struct
 
 from cpython.exc cimport PyErr_CheckSignals
@@ -269,6 +270,12 @@ cdef class GroupCore:
         gauges["missed_ticks"] = self.host.shared.missed_ticks.load(memory_order_relaxed)
         gauges["longest_pass_ns"] = self.host.shared.longest_pass_ns.load(memory_order_relaxed)
         return gauges
+
+    def failed_file(self) -> tuple[str, int] | None:
+        """The path and the errno of the file operation that has stopped the member, if one has."""
+        if gauge_get(&self.member.gauges.failed) == 0 or self.member.storage_error.errno_value == 0:
+            return None
+        return os.fsdecode(self.member.storage_error.path), self.member.storage_error.errno_value
 
     def history(self) -> dict:
         """The member's latency histograms, and the last lapses of its lease; see `_host/state/timings.pxd`."""

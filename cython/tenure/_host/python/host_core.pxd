@@ -8,6 +8,7 @@ from tenure._core.state_machine cimport NativeMachine
 from tenure._host.group.member cimport Member
 from tenure._host.python.group_core cimport GroupCore
 from tenure._host.python.options cimport WalOptions
+from tenure._host.state.lost_tail cimport BaseConfiguration
 from tenure._net.tls cimport SecureContext
 from tenure._net.transport cimport TransportConfig
 from tenure._raft.state cimport RaftConfig
@@ -21,7 +22,8 @@ cdef class HostCore(GroupCore):
     cdef readonly uint16_t port         # the TCP port on which this host listens for peers
     cdef readonly tuple further         # the GroupCores of groups 1 and up
 
-    cdef int open_log(self, str directory, bytes cluster_id, uint64_t host_id, WalOptions* options) except -1
+    cdef int open_log(
+        self, str directory, bytes cluster_id, uint64_t host_id, WalOptions* options, BaseConfiguration* base) except -1
     cdef int open_roster(self, list roster, dict addresses) except -1
     cdef int open_member(
         self, GroupCore into, NativeMachine machine, bint dumps, const RaftConfig* settings, tuple voters, tuple learners,

@@ -51,6 +51,7 @@ from tenure._host.requests.peer_requests cimport peer_requests_new
 from tenure._host.requests.replica cimport Replica
 from tenure._host.snapshots.scheduling cimport snapshots_load
 from tenure._host.state.gauges cimport gauge_set
+from tenure._host.state.lost_tail cimport BaseConfiguration, has_few_voters
 from tenure._host.state.roster cimport ROSTER_FULL, ROSTER_MALFORMED, ROSTER_MEMBERS, RosterCode, roster_set_own, roster_set
 from tenure._host.submissions cimport (
     SUBMIT_ASSIGN, SUBMIT_CAMPAIGN, SUBMIT_CHANGE, SUBMIT_CREDENTIALS, SUBMIT_DELIVER, SUBMIT_MEET,
@@ -65,9 +66,9 @@ from tenure._raft.raft cimport raft_default_config, raft_new, raft_note_snapshot
 from tenure._raft.state cimport RaftConfig
 from tenure._raft.types cimport MAX_CHANGES, MAX_MEMBERS, OK, ConfChange, Configuration, Snapshot
 from tenure._storage.directory cimport directory_open
-from tenure._storage.error cimport STORAGE_OK, StorageError, storage_exception
+from tenure._storage.error cimport DETAIL_SHORT, STORAGE_OK, StorageError, refusal_to_start
 from tenure._storage.wal cimport (
-    RecoveredGroup, wal_forget_recovered, wal_open, wal_recovered, wal_recovered_count, wal_torn_offset,
+    RecoveredGroup, Wal, wal_forget_recovered, wal_open_marked, wal_recovered, wal_recovered_count, wal_torn_offset,
 )
 
 from tenure._process.fork_gate import get_logger
@@ -101,6 +102,26 @@ cdef int fill_ids(uint64_t* into, int32_t* count, tuple ids) except -1:
     for i in range(len(ordered)):
         into[i] = ordered[i]
     count[0] = len(ordered)
+    return 0
+
+
+cdef int warn_of_log_end(Wal* wal, uint64_t host_id) except -1:
+    """Report what the start has cut off the log, or has found missing."""
+    path, about = os.fsdecode(wal.tolerated.path), {"event": "log_damaged", "member": host_id}
+    if wal.tolerated.detail == DETAIL_SHORT:
+        loss = "no write is known to be lost" if wal.reached and not wal.lost_batches else "any later ones are lost"
+        logger.warning(
+            "member %d: %s is damaged: the file is shorter than its header says. Its writes end at offset %d; %s. "
+            "Check the disk", host_id, path, wal.tolerated.offset, loss, extra=about)
+    if wal.lost_batches:
+        logger.warning(
+            "member %d: %s is damaged at offset %d: %d later batches of writes had been synced, and may have been "
+            "acknowledged. The group has fewer than three voters, so the member starts without them. Check the disk",
+            host_id, path, wal.tolerated.offset, wal.lost_batches, extra=about)
+    elif wal_torn_offset(wal):
+        logger.warning(
+            "member %d: %s ended in an incomplete batch, as after a power cut; it was cut off at offset %d", host_id,
+            os.fsdecode(wal.path), wal_torn_offset(wal))
     return 0
 
 
@@ -155,6 +176,7 @@ cdef class HostCore(GroupCore):
         cdef HostConfig config
         cdef WalOptions wal
         cdef TransportConfig transport
+        cdef BaseConfiguration base
         cdef GroupCore core
         self.pid = getpid()
         for one in (machine, *further):
@@ -175,7 +197,11 @@ cdef class HostCore(GroupCore):
         self.host = host_new(&config)
         if self.host == NULL:
             raise MemoryError("no memory, or no file descriptors left, for a host")
-        self.open_log(directory, cluster_id, member_id, &wal)
+        memset(&base, 0, sizeof(base))
+        base.index = base_index
+        fill_ids(base.configuration.voters, &base.configuration.voters_count, voters)
+        fill_ids(base.configuration.learners, &base.configuration.learners_count, learners)
+        self.open_log(directory, cluster_id, member_id, &wal, &base)
         raft.id = transport.host_id = self.host.directory.member_id
         self.open_roster(roster, addresses)
         self.open_member(self, machine, bool(options.get("dumps")), &raft, voters, learners, base_index, &wal)
@@ -196,7 +222,8 @@ cdef class HostCore(GroupCore):
     def __init__(self, *_arguments, **_settings):
         """Does nothing: `__cinit__` has opened the host."""
 
-    cdef int open_log(self, str directory, bytes cluster_id, uint64_t host_id, WalOptions* options) except -1:
+    cdef int open_log(
+            self, str directory, bytes cluster_id, uint64_t host_id, WalOptions* options, BaseConfiguration* base) except -1:
         cdef StorageError error
         cdef bytes path = os.fsencode(directory)
         cdef const char* name = path
@@ -207,7 +234,7 @@ cdef class HostCore(GroupCore):
         with nogil:
             self.host.directory = directory_open(name, cluster, host_id, options.sync, &error)
         if self.host.directory == NULL:
-            raise storage_exception(&error)
+            raise refusal_to_start(&error)
         process.let_go_in_children(self, self.host.directory.lock_fd, _let_go_in_child)
         # `name_error` is the errno from syncing the parent directory. EACCES is normal if another user owns the parent.
         if self.host.directory.name_error not in (0, EACCES):
@@ -216,14 +243,11 @@ cdef class HostCore(GroupCore):
                 "directory may be missing: where that matters, run `sync` once, or keep it on another file system", host_id,
                 directory, os.strerror(self.host.directory.name_error))
         with nogil:
-            self.host.wal = wal_open(self.host.directory, options.segment_bytes, options.sync, &error)
+            self.host.wal = wal_open_marked(
+                self.host.directory, options.segment_bytes, options.sync, has_few_voters, base, &error)
         if self.host.wal == NULL:
-            raise storage_exception(&error)
-        if wal_torn_offset(self.host.wal):
-            logger.warning(
-                "member %d: %s ended in a batch that was never acknowledged; it was cut off at offset %d", host_id,
-                os.fsdecode(self.host.wal.path), wal_torn_offset(self.host.wal))
-        return 0
+            raise refusal_to_start(&error)
+        return warn_of_log_end(self.host.wal, host_id)
 
     cdef int open_state(self, Member* m, RecoveredGroup* found, Snapshot* chosen) except -1:
         """Load the newest snapshot after which the log continues without a gap.
@@ -231,17 +255,21 @@ cdef class HostCore(GroupCore):
         The snapshot's index counts as committed, even if the log does not record that.
         """
         cdef StorageError error
-        cdef size_t damaged = 0
+        cdef size_t damaged = 0, foreign = 0
         cdef int code
         memset(&error, 0, sizeof(error))
         with nogil:
-            code = snapshots_load(m, self.host.directory, found, chosen, &damaged, &error)
+            code = snapshots_load(m, self.host.directory, found, chosen, &damaged, &foreign, &error)
         if code != STORAGE_OK:
-            raise storage_exception(&error)
+            raise refusal_to_start(&error)
         if damaged:
             logger.warning(
                 "member %d: %d damaged snapshots in %s were skipped; it starts at index %d", m.id, damaged,
                 os.fsdecode(self.host.directory.path), chosen.index)
+        if foreign:
+            logger.warning(
+                "member %d: %d snapshots in %s are intact, but another state machine or a newer tenure wrote them; it "
+                "starts at index %d", m.id, foreign, os.fsdecode(self.host.directory.path), chosen.index)
         found.hard.commit = max(found.hard.commit, chosen.index)
         m.snapshots.latest = chosen[0]
         if found.has_snapshot:

@@ -16,7 +16,8 @@ from tenure._storage.wal cimport RecoveredGroup
 # there are more to drop.
 cdef bint snapshots_step(Member* m, int64_t monotonic_ns) noexcept nogil
 # Asks for a snapshot of all that is applied. Returns the index that the snapshot will cover; 0 if the member takes none.
-cdef uint64_t snapshots_request(Member* m) noexcept nogil
+# `damaged` is the index of a snapshot whose file was found damaged, or 0. If that is the latest, it is written again.
+cdef uint64_t snapshots_request(Member* m, uint64_t damaged) noexcept nogil
 # Call when a Python state machine's thread delivers the dump that was requested. Takes ownership of `dump`, and queues
 # it for writing. A null `dump` counts as a failed snapshot. With `awaits_check`, it is queued by `snapshots_checked`.
 cdef void snapshots_dumped(Member* m, void* dump, bint awaits_check, int64_t monotonic_ns) noexcept nogil
@@ -29,10 +30,12 @@ cdef int snapshots_done(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexc
 cdef void snapshots_forget(Member* m) noexcept nogil
 cdef void snapshots_tick(Member* m, int64_t monotonic_ns) noexcept nogil    # calls `snapshots_forget` when that is due
 cdef void snapshots_count_failure(Member* m, int64_t monotonic_ns) noexcept nogil
+# Call when a snapshot's file turns out damaged or unreadable. If it is the latest, a new one is written.
+cdef void snapshots_note_damage(Member* m, uint64_t index) noexcept nogil
 cdef bint snapshots_is_harmless(int code) noexcept nogil    # whether the member keeps running after this snapshot error
 # Before the member starts: loads into the machine the newest snapshot after which the log continues without a gap. `chosen`
-# receives that snapshot, or index 0 if there is none and the log is complete. `damaged` counts the corrupt files that were
-# skipped. Returns a StorageCode.
+# receives that snapshot, or index 0 if there is none and the log is complete. `damaged` counts the damaged or unreadable
+# files that were skipped, and `foreign` the intact ones that the machine cannot load. Returns a StorageCode.
 cdef int snapshots_load(
-    Member* m, const Directory* directory, const RecoveredGroup* found, Snapshot* chosen, size_t* damaged,
+    Member* m, const Directory* directory, const RecoveredGroup* found, Snapshot* chosen, size_t* damaged, size_t* foreign,
     StorageError* error) noexcept nogil

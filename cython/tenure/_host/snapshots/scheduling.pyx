@@ -37,8 +37,8 @@ from tenure._raft.state cimport SNAPSHOT, Progress
 from tenure._raft.types cimport ERR_MEMORY, LEADER, OK, Configuration, Snapshot, entry_bytes
 from tenure._storage.directory cimport Directory
 from tenure._storage.error cimport (
-    STORAGE_BAD_DIRECTORY, STORAGE_CORRUPT, STORAGE_DESCRIPTORS, STORAGE_FOREIGN, STORAGE_FULL, STORAGE_MEMORY,
-    STORAGE_MISUSE, STORAGE_NEWER_FORMAT, STORAGE_OK, StorageError, storage_error_set,
+    DETAIL_OTHER_MACHINE, STORAGE_BAD_DIRECTORY, STORAGE_CORRUPT, STORAGE_DESCRIPTORS, STORAGE_FOREIGN, STORAGE_FULL,
+    STORAGE_IO, STORAGE_MEMORY, STORAGE_MISUSE, STORAGE_NEWER_FORMAT, STORAGE_OK, StorageError, storage_error_set,
 )
 from tenure._storage.snapshot_file cimport (
     ReceivedName, SnapshotName, SnapshotSource, snapshot_list, snapshot_list_received, snapshot_open, snapshot_read,
@@ -196,9 +196,16 @@ cdef bint due(const Member* m, int64_t monotonic_ns) noexcept nogil:
     )
 
 
-cdef uint64_t snapshots_request(Member* m) noexcept nogil:
+cdef void snapshots_note_damage(Member* m, uint64_t index) noexcept nogil:
+    if index != 0 and index == m.snapshots.latest.index:
+        m.snapshots.renew = True
+        gauge_add(&m.gauges.snapshots_damaged, 1)
+
+
+cdef uint64_t snapshots_request(Member* m, uint64_t damaged) noexcept nogil:
     if not takes_any(m):
         return 0
+    snapshots_note_damage(m, damaged)
     m.snapshots.requested = m.raft.log.applied
     m.snapshots.retry_ns = 0
     return m.snapshots.requested
@@ -329,6 +336,7 @@ cdef int written(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nog
     m.snapshots.has_failed = False
     if job.snapshot.index == m.snapshots.latest.index:
         m.snapshots.renew = False
+        gauge_add(&m.gauges.snapshots, 1)
     if job.snapshot.index > m.snapshots.latest.index:
         if not m.snapshots.renew:
             m.snapshots.previous = m.snapshots.latest
@@ -378,12 +386,16 @@ cdef int load_file(Member* m, SnapshotSource* source, StorageError* error) noexc
                 machine = m.machine.load_adopt(m.machine.self, load)
             break
         machine = m.machine.load_feed(load, chunk.data, chunk.size)
+    while machine == MACHINE_MALFORMED and code == STORAGE_OK and chunk.size != 0:
+        code = snapshot_read(source, &chunk)    # only the rest of the file shows whether it is intact
+        memcpy(error, &source.error, sizeof(StorageError))
     chunk.release()
     if load != NULL:
         m.machine.load_close(load)
-    if machine != MACHINE_OK:
+    if machine != MACHINE_OK and code == STORAGE_OK:
         code = STORAGE_CORRUPT if machine == MACHINE_MALFORMED else STORAGE_MEMORY
         storage_error_set(error, code, 0, source.offset, source.path)
+        error.detail = DETAIL_OTHER_MACHINE
     return code
 
 
@@ -400,7 +412,7 @@ cdef int find_left(Member* m, const Directory* directory, StorageError* error) n
 
 
 cdef int snapshots_load(
-        Member* m, const Directory* directory, const RecoveredGroup* found, Snapshot* chosen, size_t* damaged,
+        Member* m, const Directory* directory, const RecoveredGroup* found, Snapshot* chosen, size_t* damaged, size_t* foreign,
         StorageError* error) noexcept nogil:
     cdef Vec[SnapshotName] names
     cdef SnapshotSource* source
@@ -410,7 +422,7 @@ cdef int snapshots_load(
     memset(chosen, 0, sizeof(Snapshot))
     memset(&names, 0, sizeof(names))
     memset(&newest, 0, sizeof(newest))
-    damaged[0] = 0
+    damaged[0] = foreign[0] = 0
     code = snapshot_sweep(directory, error)
     if code == STORAGE_OK:
         code = snapshot_list(directory, m.group, &names, error)
@@ -432,10 +444,14 @@ cdef int snapshots_load(
             snapshot_source_close(source)
         if code == STORAGE_OK:
             break
-        if code == STORAGE_CORRUPT:
-            if damaged[0] == 0:
+        if code == STORAGE_CORRUPT or code == STORAGE_IO:
+            if error.detail == DETAIL_OTHER_MACHINE:
+                foreign[0] += 1
+            else:
+                damaged[0] += 1
+            # An intact file is the better explanation: the directory must not be emptied.
+            if newest.code == 0 or (error.detail == DETAIL_OTHER_MACHINE and foreign[0] == 1):
                 memcpy(&newest, error, sizeof(StorageError))
-            damaged[0] += 1
             code = STORAGE_OK   # try the next older snapshot: the log may still have all entries after that one
     names.release()
     if code == STORAGE_OK and chosen.index == 0 and found.has_snapshot:

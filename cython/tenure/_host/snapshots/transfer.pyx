@@ -27,7 +27,9 @@ from libc.string cimport memcpy, memset
 
 from tenure._core.state_machine cimport MACHINE_OK
 from tenure._core.vec cimport Vec
-from tenure._host.snapshots.scheduling cimport snapshots_count_failure, snapshots_forget, snapshots_is_harmless
+from tenure._host.snapshots.scheduling cimport (
+    snapshots_count_failure, snapshots_forget, snapshots_is_harmless, snapshots_note_damage,
+)
 from tenure._host.state.gauges cimport gauge_add, gauge_set
 from tenure._host.state.member_state cimport Download, Member, SnapshotPeer, Transfer
 from tenure._host.workers.snapshotter cimport (
@@ -40,7 +42,7 @@ from tenure._raft.progress cimport progress_of
 from tenure._raft.raft cimport raft_report_snapshot, raft_step
 from tenure._raft.state cimport SNAPSHOT, Progress
 from tenure._raft.types cimport LEADER, OK, Message, Snapshot
-from tenure._storage.error cimport STORAGE_CORRUPT, STORAGE_OK
+from tenure._storage.error cimport STORAGE_CORRUPT, STORAGE_IO, STORAGE_OK
 from tenure._storage.snapshot_file cimport SnapshotBytes
 
 cdef enum:
@@ -156,9 +158,8 @@ cdef void send_chunk(Member* m, const SnapshotJob* job) noexcept nogil:
     cdef SnapshotData head
     if peer != NULL:
         peer.serving = False
-    if job.code == STORAGE_CORRUPT and job.snapshot.index == m.snapshots.latest.index:
-        m.snapshots.renew = True
-        gauge_add(&m.gauges.snapshots_damaged, 1)
+    if job.code == STORAGE_CORRUPT or job.code == STORAGE_IO:
+        snapshots_note_damage(m, job.snapshot.index)
     if job.code != STORAGE_OK or job.chunk.size == 0:
         reply_gone(m, job.peer, job.snapshot.index, job.snapshot.term)
         return

@@ -27,6 +27,7 @@ from tenure._host.workers.snapshotter cimport SnapshotJob, Snapshotter
 from tenure._net.transport cimport Transport
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport Entry, Message, Snapshot
+from tenure._storage.error cimport StorageError
 from tenure._storage.snapshot_file cimport SnapshotBytes
 
 cdef enum Outcome:
@@ -162,6 +163,7 @@ cdef struct PendingRead:
     uint64_t index
     int32_t code                # OK, or why the read will not be confirmed
     bint confirmed
+    uint64_t committed          # the member's commit index when the read arrived
     uint64_t tick               # the member's `ticks` when the read arrived
     uint64_t count              # the number of client reads that this quorum read serves
     int64_t began_ns
@@ -317,4 +319,6 @@ cdef struct Member:
     DiskLag disk_lag
     History history
     bint stalled
+    # The file and the errno, if the member has failed on a disk. Other threads may read it once `gauges.failed` is set.
+    StorageError storage_error
     bint stopped                # the member has failed or closed, and all callers were answered

@@ -3,26 +3,31 @@
 While one fdatasync runs, new jobs queue up; the next batch takes them all. That is all that group commit needs: no timer,
 no tuning, and an idle disk never waits. A failed write or sync is never repeated: its jobs and all later jobs come back
 with the error code, and the loop fails their members. An idle writer checks once a second that the log file still exists.
+It then also syncs the mark (_storage/mark.pyx); a busy writer does that every few seconds, after it has handed jobs back.
 """
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.stdlib cimport free
-from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
+from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_order_release
 
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
 from tenure._core.wakeup cimport LoopWakeup, loop_wakeup_notify, wakeup_notify, wakeup_wait
 from tenure._host.workers.worker cimport Worker, worker_start, worker_stop, worker_take_done
 from tenure._raft.types cimport entries_release
-from tenure._storage.error cimport STORAGE_OK, STORAGE_REMOVED
+from tenure._storage.error cimport STORAGE_OK
 from tenure._storage.file_seam cimport file_await_descriptors
-from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_check_name, wal_flush, wal_segments
+from tenure._storage.wal cimport (
+    Wal, wal_add, wal_add_snapshot, wal_check_name, wal_error, wal_flush, wal_segments, wal_sync_mark,
+)
 
 cdef enum:
     # If the log has more segment files than this, which is rare, the group that still needs the oldest file is asked to
     # take a snapshot, so that the file can be removed.
     MAX_SEGMENTS = 8
     IDLE_CHECK_NS = 1000000000
+    # Bounds the writes for which a power cut leaves no mark. The kernel alone may wait half a minute.
+    MARK_SYNC_S = 5
 
 
 cdef void write_job_free(WriteJob* job) noexcept nogil:
@@ -54,16 +59,25 @@ cdef void find_oldest_pin(Writer* writer) noexcept nogil:
     writer.pinned_by.store(1 + <int64_t>group if pinned else 0, memory_order_relaxed)
 
 
-cdef void rest(Writer* writer) noexcept nogil:
-    """Sleep until there is a job. After a second without one, check that the log's file still exists.
+cdef void check_files(Writer* writer) noexcept nogil:
+    """Check that the log's file still exists, and sync the mark. No job carries a failure, so the loop polls for it."""
+    cdef Wal* wal = <Wal*>writer.wal
+    if wal_error(wal).code == STORAGE_OK and (wal_check_name(wal) != STORAGE_OK or wal_sync_mark(wal) != STORAGE_OK):
+        # release: pairs with the loop's load, after which the loop reads the log's error
+        writer.idle_failure.store(wal_error(wal).code, memory_order_release)
+
+
+cdef bint rest(Writer* writer) noexcept nogil:
+    """Sleep until there is a job. After a second without one, check the files, and return True.
 
     A member whose directory was removed must stop answering reads, even if it never writes.
     """
     cdef int64_t until_ns = clock_monotonic_ns() + IDLE_CHECK_NS
     wakeup_wait(&writer.wakeup, until_ns)
-    if clock_monotonic_ns() >= until_ns and wal_check_name(<Wal*>writer.wal) == STORAGE_REMOVED:
-        # relaxed: the loop polls `idle_failure`, which orders no other memory
-        writer.idle_failure.store(STORAGE_REMOVED, memory_order_relaxed)
+    if clock_monotonic_ns() < until_ns:
+        return False
+    check_files(writer)
+    return True
 
 
 cdef void* writer_body(void* argument) noexcept nogil:
@@ -71,6 +85,7 @@ cdef void* writer_body(void* argument) noexcept nogil:
     cdef WriteJob* jobs[MAX_JOBS]
     cdef size_t count, i
     cdef int code
+    cdef int64_t began_ns, checked_ns = clock_monotonic_ns()
     file_await_descriptors(&writer.stopping)
     while True:
         count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_JOBS)
@@ -82,10 +97,12 @@ cdef void* writer_body(void* argument) noexcept nogil:
                 if count == 0:
                     return NULL
             else:
-                rest(writer)
+                if rest(writer):
+                    checked_ns = clock_monotonic_ns()
                 continue
+        began_ns = clock_monotonic_ns()
         # relaxed: a gauge that the loop reads to notice a disk that stalls
-        writer.busy_since_ns.store(clock_monotonic_ns(), memory_order_relaxed)
+        writer.busy_since_ns.store(began_ns, memory_order_relaxed)
         code = write_batch(<Wal*>writer.wal, jobs, count)
         find_oldest_pin(writer)
         writer.busy_since_ns.store(0, memory_order_relaxed)
@@ -95,6 +112,9 @@ cdef void* writer_body(void* argument) noexcept nogil:
             jobs[i].code = code
             queue_push(&writer.done, jobs[i])  # cannot fail: the queue has capacity for all jobs in flight
         loop_wakeup_notify(writer.loop)
+        if began_ns - checked_ns > MARK_SYNC_S * <int64_t>1000000000:
+            checked_ns = began_ns
+            check_files(writer)
 
 
 cdef Writer* writer_start(Wal* wal, LoopWakeup* loop) noexcept nogil:

@@ -12,6 +12,7 @@ from tenure._core.wakeup cimport LoopWakeup
 from tenure._host.workers.worker cimport Worker
 from tenure._raft.types cimport Snapshot
 from tenure._storage.directory cimport Directory
+from tenure._storage.error cimport StorageError
 from tenure._storage.snapshot_file cimport SnapshotBytes
 
 cdef enum:
@@ -44,6 +45,7 @@ cdef struct SnapshotJob:
     Snapshot snapshot
     StateMachine machine        # supplies the dump and load functions; `machine.self` is passed only to `load_begin`
     int32_t code                # StorageCode, MachineCode or SNAPSHOT_STOPPED, filled in by the thread
+    StorageError error          # the file and the errno, if writing a file has failed; else zeroed
     void* dump                  # JOB_WRITE: the state to write; the job owns it until the thread has read it
     uint64_t keep_from
     uint64_t peer

@@ -104,17 +104,17 @@ cdef int write_chunks(Snapshotter* snapshotter, SnapshotJob* job, SnapshotSink* 
 
 cdef int write_file(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil:
     cdef const Directory* directory = <const Directory*>snapshotter.directory
-    cdef StorageError error
-    cdef SnapshotSink* sink = snapshot_create(directory, job.group, &job.snapshot, &error)
+    cdef SnapshotSink* sink = snapshot_create(directory, job.group, &job.snapshot, &job.error)
     cdef int code
     if sink == NULL:
-        return error.code
+        return job.error.code
     code = write_chunks(snapshotter, job, sink)
     if code == STORAGE_OK:
         code = snapshot_finish(sink)
+    job.error = sink.error
     snapshot_sink_close(sink)
     if code == STORAGE_OK:
-        code = snapshot_remove_below(directory, job.group, job.keep_from, &error)
+        code = snapshot_remove_below(directory, job.group, job.keep_from, &job.error)
     return code
 
 
@@ -352,6 +352,7 @@ cdef int store(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noe
         code = load_received(snapshotter, sink, directory, job)
     if code == STORAGE_OK:
         code = snapshot_publish(sink)
+    job.error = sink.error
     if code != STORAGE_OK and job.load != NULL:
         job.machine.load_close(job.load)
         job.load = NULL

@@ -49,6 +49,7 @@ FILE_NAME = "members"
 FORMAT_VERSION = 2  # only for a roster with a share, which earlier releases must not take for a whole store
 MAX_BYTES = 1 << 20
 MAX_ADDRESS_CHARACTERS = 512
+DELETE_IT = "Deleting that file is enough: the member's next start writes it again, from the settings and the log"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -191,7 +192,7 @@ def checksum(table: dict[str, Any]) -> str:
     return hashlib.sha256(json.dumps(table, sort_keys=True, separators=(",", ":")).encode()).hexdigest()
 
 
-def read(directory: str | os.PathLike[str]) -> Roster | None:
+def read(directory: str | os.PathLike[str], remedy: str = DELETE_IT) -> Roster | None:
     """The roster of a data directory; None where there is none yet.
 
     Raises:
@@ -216,9 +217,13 @@ def read(directory: str | os.PathLike[str]) -> Roster | None:
             )
         if found["checksum"] != checksum(found["roster"]):
             raise ValueError("its checksum does not match")
-        return parse_roster(found["roster"])
     except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise StorageError(f"{path} is damaged: {error}", path=str(path)) from None
+        raise StorageError(f"{path} is damaged: {error}. {remedy}", path=str(path)) from None
+    try:
+        return parse_roster(found["roster"])
+    except InvalidArgument as error:
+        why = str(error).replace("members: ", "")
+        raise StorageError(f"{path} is intact, but not valid: {why}. {remedy}", path=str(path)) from None
 
 
 def write(directory: str | os.PathLike[str], roster: Roster, *, sync: bool = True) -> None:

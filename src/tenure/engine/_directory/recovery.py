@@ -8,7 +8,9 @@ The log and snapshots are rewritten under the new id, with the same entries at t
 differences: the first entry names this member as the founder, old membership changes become empty entries, and
 snapshots carry the new configuration. The promise bound is kept, so the member still waits out its longest promise.
 
-The old files are kept in `before-recovery`, and `swap.py` swaps the new ones in. A crash leaves the old directory,
+Of a damaged directory, `salvage.py` finds what is intact. The old files are only read.
+
+They are kept in `before-recovery`, and `swap.py` swaps the new ones in. A crash leaves the old directory,
 the new one, or one that cannot be opened until `recover` runs again.
 """
 
@@ -25,20 +27,20 @@ from typing import TYPE_CHECKING, NamedTuple
 from tenure._process.fork_gate import get_logger
 from tenure._raft.membership_status import founding_payload
 from tenure._storage.directory import DirectoryLock, identity_of
-from tenure._storage.records import Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
-from tenure.engine._directory import members_file, replaced_file, swap
-from tenure.engine._directory.machine_file import files_of_machine, has_python_machine, note_machine
+from tenure.engine._directory import conversion, members_file, replaced_file, salvage, swap, version_file
+from tenure.engine._directory.machine_file import PASSED_FILE, files_of_machine, has_python_machine, note_machine
 from tenure.engine._directory.members_file import Roster, RosterEntry, sync_directory
 from tenure.engine._network.addresses import format_address, parse_dial_address
-from tenure.errors import CorruptLog, ForeignCluster, InvalidArgument, StorageError
+from tenure.errors import ForeignCluster, InvalidArgument, StorageError
 
 if TYPE_CHECKING:
     import os
     from collections.abc import Iterator
 
     from tenure._storage.records import Entry, RecoveredGroup
+    from tenure.engine._directory.salvage import Remains
     from tenure.engine._directory.share import Share
 
 __all__ = ["Recovered", "Survivor", "pending", "recover", "survey", "survivor"]
@@ -48,8 +50,9 @@ logger = get_logger("tenure.engine")
 BUILT = "recovered"
 COMPLETE, MOVED = swap.COMPLETE, swap.MOVED  # kept for programs written for earlier releases
 KEPT = "before-recovery"
-ENTRY_NORMAL, ENTRY_FOUNDING = 0, 3
+ENTRY_NORMAL, ENTRY_FOUNDING, ENTRY_HOST = 0, 3, 4
 BATCH_BYTES = 4 << 20
+PIECES_MAGIC = (0x7072757465746E01).to_bytes(8, "little")  # of `_host/machines/python_machine.pxd`
 RENEW_ROSTER = (
     "remove that file, start the member with `tenure serve` and the settings of all groups, stop it, and then recover"
 )
@@ -75,6 +78,7 @@ class Survivor:
         commit_index: a lower bound on the commit index; it may be 0 although entries are committed.
         promise_s: how long it will wait, at most, before it leads.
         groups: the end of each group's log. The indexes and the term above are those of the first group.
+        damage: which files are damaged and what is lost by that, in sentences. The indexes count only what is intact.
     """
 
     cluster_id: uuid.UUID
@@ -84,11 +88,12 @@ class Survivor:
     commit_index: int
     promise_s: float
     groups: tuple[LogEnd, ...] = ()
+    damage: tuple[str, ...] = ()
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Recovered:
-    """The new cluster, and where the old files are kept."""
+    """The new cluster, and where the old files are kept. `damage` is that of `Survivor`."""
 
     cluster_id: uuid.UUID
     member_id: int
@@ -96,17 +101,18 @@ class Recovered:
     kept: Path
     groups: int = 1
     share: Share | None = None
+    damage: tuple[str, ...] = ()
 
 
 def survey(directory: str | os.PathLike[str], member_id: int) -> Survivor:
-    """Summarise the directory. As at any start, the log is verified and a torn tail is truncated.
+    """Summarise what is intact in the directory. Its log and its snapshots are verified, and not changed.
 
     Raises:
         ForeignCluster: the directory is another member's.
-        StorageError: the directory is damaged, or another process uses it.
+        StorageError: nothing in the directory is intact, or another process uses it.
     """
-    with opened(Path(directory), member_id) as log:
-        return surveyed(Path(directory), log.recovered(), *owner(Path(directory)))
+    with locked(Path(directory), member_id) as cluster_id:
+        return surveyed(Path(directory), salvage.read(Path(directory), cluster_id), cluster_id, member_id)
 
 
 def recover(directory: str | os.PathLike[str], member_id: int, address: str) -> Recovered:
@@ -117,24 +123,22 @@ def recover(directory: str | os.PathLike[str], member_id: int, address: str) -> 
     Raises:
         ForeignCluster: the directory is another member's.
         InvalidArgument: there is nothing in it, or `address` is invalid.
-        StorageError: the directory is damaged, or another process uses it, or it is full.
+        StorageError: nothing in the directory is intact, or another process uses it, or it is full.
     """
     folder = Path(directory)
     built = folder / BUILT
     address = format_address(*parse_dial_address("address", address))
-    try:
+    with storage_errors(folder):
         if pending(folder):
             with DirectoryLock(folder):
                 return finish(folder)
-        with opened(folder, member_id) as log:
-            old_cluster, _ = owner(folder)
-            with contextlib.suppress(FileNotFoundError):
-                shutil.rmtree(built)
-            build(folder, log.recovered(), old_cluster, member_id, address)
-            sync_directory(folder)
-            return finish(folder)
-    except OSError as error:
-        raise StorageError(f"{folder}: {error}", path=str(folder), errno=error.errno) from error
+    with locked(folder, member_id) as old_cluster:
+        remains = salvage.read(folder, old_cluster)
+        with contextlib.suppress(FileNotFoundError):
+            shutil.rmtree(built)
+        build(folder, remains, old_cluster, member_id, address)
+        sync_directory(folder)
+        return finish(folder)
 
 
 def pending(directory: str | os.PathLike[str]) -> bool:
@@ -153,20 +157,41 @@ def survivor(directory: str | os.PathLike[str]) -> int:
 
 
 def owner(folder: Path) -> tuple[uuid.UUID, int]:
-    """The cluster and the member that a directory belongs to.
+    """The cluster and the member that a directory belongs to. If `identity` is damaged or gone, the log says so.
 
     Raises:
         StorageError: the directory has no member, or its identity is unreadable.
     """
-    found = identity_of(folder)
-    if found is None:
-        raise StorageError(f"{folder} holds no member", path=str(folder))
-    return uuid.UUID(bytes=found[0]), found[1]
+    try:
+        found = identity_of(folder)
+    except StorageError as error:
+        if not salvage.is_damage(error):
+            raise
+        why = f"{error.path} is damaged, and no other file can replace it: restore a backup"
+    else:
+        if found is not None:
+            return uuid.UUID(bytes=found[0]), found[1]
+        why = f"{folder} holds no member"
+    # Only `version` shows that the log is in today's format, and that it is not half of a restore or a conversion.
+    is_whole = version_file.written_by(folder) and not pending(folder) and not (folder / conversion.BUILT).exists()
+    with storage_errors(folder):
+        named = salvage.owner_of_log(folder) if is_whole else None
+    if named is None:
+        raise StorageError(why, path=str(folder))
+    return named
 
 
 @contextlib.contextmanager
-def opened(folder: Path, member_id: int) -> Iterator[WriteAheadLog]:
-    """Open the directory's log, which also locks the directory."""
+def storage_errors(folder: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise StorageError(f"{folder}: {error}", path=str(folder), errno=error.errno) from error
+
+
+@contextlib.contextmanager
+def locked(folder: Path, member_id: int) -> Iterator[uuid.UUID]:
+    """Lock the member's directory, and yield the id of its cluster."""
     cluster_id, found = owner(folder)
     if found != member_id:
         raise ForeignCluster(
@@ -175,12 +200,13 @@ def opened(folder: Path, member_id: int) -> Iterator[WriteAheadLog]:
             found=str(found),
             expected=str(member_id),
         )
-    with WriteAheadLog(folder, cluster_id.bytes, member_id) as log:
-        yield log
+    with storage_errors(folder), DirectoryLock(folder):
+        yield cluster_id
 
 
-def surveyed(folder: Path, groups: dict[int, RecoveredGroup], cluster_id: uuid.UUID, member_id: int) -> Survivor:
+def surveyed(folder: Path, remains: Remains, cluster_id: uuid.UUID, member_id: int) -> Survivor:
     """Summarise all groups of the directory."""
+    groups = remains.groups
     if recorded_roster(folder) is None:
         doubt_share(folder / members_file.FILE_NAME)
     ends = tuple(
@@ -190,7 +216,7 @@ def surveyed(folder: Path, groups: dict[int, RecoveredGroup], cluster_id: uuid.U
     if not any(end.last_index for end in ends):
         raise InvalidArgument("the log is empty: there is nothing to recover", field="directory")
     promise_ns = max(group.hard.promise_bound_ns for group in groups.values())
-    return Survivor(cluster_id, member_id, *ends[0], promise_ns / 1e9, ends)
+    return Survivor(cluster_id, member_id, *ends[0], promise_ns / 1e9, ends, remains.damage)
 
 
 def doubt_share(file: Path) -> None:
@@ -239,11 +265,10 @@ def last_of(group: RecoveredGroup) -> tuple[int, int]:
 # ------------------------------------------------------------------------------------------------------------- building
 
 
-def build(
-    folder: Path, groups: dict[int, RecoveredGroup], old_cluster: uuid.UUID, member_id: int, address: str
-) -> None:
+def build(folder: Path, remains: Remains, old_cluster: uuid.UUID, member_id: int, address: str) -> None:
     """Durably write the complete new directory below the old one."""
-    found = surveyed(folder, groups, old_cluster, member_id)
+    groups = remains.groups
+    found = surveyed(folder, remains, old_cluster, member_id)
     last_index = found.last_index
     new_cluster = uuid.uuid4()
     built = folder / BUILT
@@ -251,7 +276,7 @@ def build(
         old_snapshots = SnapshotFolder(folder, old_cluster.bytes)
         new_snapshots = SnapshotFolder(built, new_cluster.bytes)
         for number, group in groups.items():
-            copy_snapshots(number, group, member_id, old_snapshots, new_snapshots)
+            copy_snapshots(number, remains, member_id, old_snapshots, new_snapshots)
             copy_log(number, group, member_id, log)
     roster = Roster(
         new_cluster,
@@ -266,32 +291,20 @@ def build(
         replaced_file.write(built, replaced_file.read(folder) | {(roster.share.group, groups[0].hard.group_nonce)})
     note_machine(str(built), in_python=has_python_machine(folder), sync=True)
     for path in files_of_machine(folder):
-        members_file.replace_file(built / path.name, path.read_bytes(), mode=0o600)
-    about = {"cluster_id": str(new_cluster), "member_id": member_id, "base_index": last_index}
+        if not (remains.is_salvaged and path.name == PASSED_FILE):  # its index may be beyond what is left
+            members_file.replace_file(built / path.name, salvage.content_of(path), mode=0o600)
+    about = {"cluster_id": str(new_cluster), "member_id": member_id, "base_index": last_index, "damage": found.damage}
     swap.complete(folder, BUILT, KEPT, about)
 
 
-def copy_snapshots(
-    number: int, group: RecoveredGroup, member_id: int, old: SnapshotFolder, new: SnapshotFolder
-) -> None:
-    """Copy every intact snapshot that matches the log. A compacted log needs at least one."""
-    base = 0 if group.snapshot is None else group.snapshot.index
-    terms = {entry.index: entry.term for entry in group.entries}
-    if group.snapshot is not None:
-        terms[group.snapshot.index] = group.snapshot.term
-    damage: CorruptLog | None = None
-    copied = 0
-    for index, term in old.list(number):
-        if terms.get(index) != term:
-            continue
-        try:
-            old.copy(number, index, term, new, Snapshot(index, term, voters=(member_id,)))
-            copied += 1
-        except CorruptLog as error:
-            logger.warning("%s is skipped: it is damaged at offset %d", error.path, error.offset)
-            damage = error
-    if base and not copied:
-        raise damage or StorageError("the snapshot that the log starts from is missing")
+def copy_snapshots(number: int, remains: Remains, member_id: int, old: SnapshotFolder, new: SnapshotFolder) -> None:
+    """Copy the intact snapshots that match the log. If it starts from a closing snapshot, that becomes one of them."""
+    for one in remains.snapshots[number]:
+        old.copy(number, one.index, one.term, new, one._replace(voters=(member_id,)))
+    start = remains.groups[number].snapshot
+    if number == 0 and start is not None and remains.closed_state is not None:
+        sized = (len(piece).to_bytes(8, "little") + piece for piece in remains.closed_state)
+        new.write(number, start._replace(voters=(member_id,)), [PIECES_MAGIC, *sized])
 
 
 def copy_log(number: int, group: RecoveredGroup, member_id: int, log: WriteAheadLog) -> None:
@@ -319,9 +332,9 @@ def kept_entry(entry: Entry, member_id: int, nonce: int) -> tuple[int, int, byte
     """Rewrite an entry for the new cluster. Old membership changes become empty entries."""
     if entry.kind == ENTRY_FOUNDING:
         return entry.term, entry.index, founding_payload(nonce, (member_id,)), ENTRY_FOUNDING
-    if entry.kind != ENTRY_NORMAL:
+    if entry.kind not in (ENTRY_NORMAL, ENTRY_HOST):  # a host's entry may say that a command was skipped
         return entry.term, entry.index, b"", ENTRY_NORMAL
-    return entry.term, entry.index, entry.data, ENTRY_NORMAL
+    return entry.term, entry.index, entry.data, entry.kind
 
 
 def finish(folder: Path) -> Recovered:
@@ -329,4 +342,6 @@ def finish(folder: Path) -> Recovered:
     about = swap.exchange(folder, BUILT)
     cluster_id, kept = uuid.UUID(about["cluster_id"]), folder / about["kept"]
     groups, share = recorded_groups(folder), recorded_share(folder)
-    return Recovered(cluster_id, about["member_id"], about["base_index"], kept, groups, share)
+    return Recovered(
+        cluster_id, about["member_id"], about["base_index"], kept, groups, share, tuple(about.get("damage", ()))
+    )

@@ -17,7 +17,8 @@ from tenure._process.mutex import new_mutex
 from tenure.engine._directory import members_file
 from tenure.engine._directory.cluster_name import called
 from tenure.engine._directory.members_file import Roster, RosterEntry
-from tenure.engine._runtime.outcome import OK, Call, Code, begun_anew
+from tenure.engine._runtime.events import EVENT_FAILED
+from tenure.engine._runtime.outcome import OK, Call, Code, begun_anew, leader_lacks_writes
 from tenure.engine.protocol import Change, MemberChange, MemberInfo, Membership
 from tenure.errors import (
     AlreadyMember,
@@ -61,6 +62,7 @@ KINDS = {
 }
 ASK_NS = 1_000_000_000
 BEGUN_ANEW = "begun-anew"  # a marker file that prevents the directory from being opened again
+BETTER_COPY = "better-copy"  # another one: a restart would let the leader's snapshot replace what only this log has
 # A learner can be promoted when it is at most this many entries behind the leader.
 CLOSE_ENTRIES = 1_000
 
@@ -103,6 +105,8 @@ def open_roster(
         )
     if (Path(directory) / BEGUN_ANEW).exists():
         raise begun_anew()
+    if (Path(directory) / BETTER_COPY).exists():
+        raise leader_lacks_writes()
     book = {one.id: one for one in found.entries}
     for id, address in addresses.items():
         if id not in book or (book[id].index, book[id].start) == (0, 0):
@@ -212,6 +216,13 @@ class GroupMembership:
     def close_for_good(self) -> None:
         """Mark the directory as unusable, because it founded a new group while its original group still exists."""
         members_file.replace_file(Path(self._directory) / BEGUN_ANEW, f"{begun_anew()}\n", sync=self._sync)
+
+    def keep_better_copy(self, kind: int, code: int) -> None:
+        """Handle an event of any group: mark the directory if it has committed entries that the leader lacks."""
+        if kind == EVENT_FAILED and code == Code.LEADER_LACKS:
+            members_file.replace_file(
+                Path(self._directory) / BETTER_COPY, f"{leader_lacks_writes()}\n", sync=self._sync
+            )
 
     def current(self, deadline_ns: int) -> Membership:
         """Return the configuration that this member has applied, with addresses.

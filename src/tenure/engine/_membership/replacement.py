@@ -101,6 +101,12 @@ class Replacer:
             self._running = True
         new_thread("tenure-replace", self._run).start()
 
+    def check_again(self) -> None:
+        """Call every so often. The event of an election may come before the gauges show it, and no other may follow."""
+        others = self._membership_status.report.others
+        if any(other.refusal == Refusal.LOST_DISK and self._may(id) for id, other in others.items()):
+            self.check()
+
     @property
     def notices(self) -> tuple[Notice, ...]:
         """A notice for each lost member that waits for an operator because the daily limit is reached."""

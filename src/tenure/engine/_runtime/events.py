@@ -21,8 +21,10 @@ from tenure.engine._runtime.memory_limit import MemoryMonitor
 from tenure.engine._runtime.outcome import (
     Code,
     command_raised,
+    describe_failed_file,
     directory_removed,
     failure_name,
+    leader_lacks_writes,
     log_is_newer,
     state_diverged,
 )
@@ -60,6 +62,7 @@ CLOSING_SLICE_NS = 10_000_000
 
 # Failures whose log message needs details.
 EXPLAINED: Mapping[int, Callable[[Mapping[str, int]], MemberFailed]] = {
+    Code.LEADER_LACKS: leader_lacks_writes,
     Code.DIVERGED: state_diverged,
     Code.RAISED: command_raised,
     Code.NEWER: log_is_newer,
@@ -186,7 +189,7 @@ class Leadership:
         if failure is None:
             return
         member = self._core.member_id
-        because = ""
+        because = describe_failed_file(self._core.failed_file())
         if explain := EXPLAINED.get(code):
             because = f" ({explain(self._core.gauges())})"
         logger.error(

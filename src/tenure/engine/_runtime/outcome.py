@@ -51,9 +51,11 @@ __all__ = [
     "Outcomes",
     "begun_anew",
     "command_raised",
+    "describe_failed_file",
     "failure_name",
     "given_up",
     "is_transient",
+    "leader_lacks_writes",
     "opening_error",
     "state_diverged",
     "stopped_by",
@@ -87,6 +89,7 @@ class Code(enum.IntEnum):
     TOO_MANY_MEMBERS = 21
     BAD_CHANGE = 22
     LEARNER_FIRST = 23
+    LEADER_LACKS = 25
     UNKNOWN = 101
     CLOSED = 102
     FAILED = 103
@@ -129,6 +132,7 @@ class Call(enum.Enum):
 FAILURES: Mapping[int, str] = {
     Code.MEMORY: "memory",
     Code.INVARIANT: "invariant",
+    Code.LEADER_LACKS: "leader_lacks_writes",
     Code.DIVERGED: StateDiverged.code,
     Code.BEGUN_ANEW: BegunAnew.code,
     Code.NEWER: NewerFormat.code,
@@ -210,7 +214,7 @@ def given_up(call: Call, diagnosis: str = "") -> TenureError:
 class Outcomes:
     """Turns codes into errors for one member. Any thread."""
 
-    __slots__ = ("_addresses", "_exception", "_failure", "_gauges", "_max_command_bytes", "diagnosis")
+    __slots__ = ("_addresses", "_exception", "_failed_file", "_failure", "_gauges", "_max_command_bytes", "diagnosis")
 
     def __init__(
         self,
@@ -219,8 +223,9 @@ class Outcomes:
         failure: Callable[[], str | None] = lambda: None,
         gauges: Callable[[], Mapping[str, int]] = dict,
         diagnosis: Callable[[], str] = str,
+        failed_file: Callable[[], tuple[str, int] | None] = lambda: None,
     ) -> None:
-        """`failure` returns why the member failed, and `gauges` the details.
+        """`failure` returns why the member failed, and `gauges` and `failed_file` the details.
 
         `diagnosis` returns why the group has no leader, as a suffix for a message, or an empty string.
         """
@@ -228,6 +233,7 @@ class Outcomes:
         self._max_command_bytes = max_command_bytes
         self._failure = failure
         self._gauges = gauges
+        self._failed_file = failed_file
         self._exception = (0, "")
         self.diagnosis = diagnosis
 
@@ -301,7 +307,7 @@ class Outcomes:
                     return log_is_newer(self._gauges())
                 if cause == FAILURES[Code.STORAGE_REMOVED]:
                     return directory_removed(self._gauges())
-                return stopped_by(cause)
+                return stopped_by(cause, self._failed_file())
             case Code.GIVEN_UP:
                 return given_up(call, self.diagnosis())
             case Code.UNKNOWN:
@@ -319,7 +325,7 @@ class Outcomes:
         if code == Code.STORAGE_REMOVED:
             return directory_removed(self._gauges())
         if code in FAILURES:
-            return stopped_by(FAILURES[code])
+            return stopped_by(FAILURES[code], self._failed_file())
         if call is Call.WRITE:
             return OutcomeUnknown(f"the core ended the call with the unexpected code {code}")
         return Refused(f"the core ended the call with the unexpected code {code}", code=code)
@@ -339,14 +345,32 @@ def command_failed(index: int, description: bytes | None) -> CommandFailed:
     )
 
 
-def stopped_by(cause: str | None) -> MemberFailed:
-    """The error of a member that has failed for a cause that needs no details."""
+def describe_failed_file(file: tuple[str, int] | None) -> str:
+    """A suffix for a failure's name, with the path and the errno of the operation that has failed."""
+    return "" if file is None else f" ({file[0]}: {os.strerror(file[1])}, errno {file[1]})"
+
+
+def stopped_by(cause: str | None, file: tuple[str, int] | None = None) -> MemberFailed:
+    """The error of a member that has failed for a cause that needs no gauges."""
+    if cause == FAILURES[Code.LEADER_LACKS]:
+        return leader_lacks_writes()
     if cause is None or cause not in PASSING_FAILURES:
         return MemberFailed(f"this member has stopped for good: {cause or 'closed'}", cause=cause)
     return MemberFailed(
-        f"this member has stopped: {cause}; {PASSING_FAILURES[cause]}, and `tenure.open` opens it again by itself; "
-        "restart a member that was started otherwise",
+        f"this member has stopped: {cause}{describe_failed_file(file)}; {PASSING_FAILURES[cause]}, and `tenure.open` "
+        "opens it again by itself; restart a member that was started otherwise",
         cause=cause,
+    )
+
+
+def leader_lacks_writes(_: Mapping[str, int] | None = None) -> MemberFailed:
+    """The error of a follower whose leader lacks an entry that the follower has committed."""
+    return MemberFailed(
+        "this member has stopped for good: its leader lacks writes that this member has committed, so another "
+        "member's directory was damaged or replaced by an older copy. This directory is the better copy: keep it. "
+        "`tenure recover` makes a cluster of it, which has those writes, but not the ones that the group has taken "
+        "since. To stay with the group instead, move the directory aside, and start the member with an empty one",
+        cause=FAILURES[Code.LEADER_LACKS],
     )
 
 

@@ -118,7 +118,7 @@ def read(folder: Path) -> Source:
         StorageError: the directory is damaged, and the first release would refuse it too.
     """
     identity = (folder / "identity").read_bytes()[:IDENTITY_BYTES]
-    roster = members_file.read(folder)
+    roster = members_file.read(folder, "The conversion needs it: copy it from another member")
     if roster is None:
         raise StorageError(
             f"{folder / members_file.FILE_NAME} is missing, so the group's members are unknown", path=str(folder)
@@ -259,7 +259,7 @@ def positions(path: Path) -> Iterator[tuple[int, int, int]]:
             _, _, _, _, _, size, _, previous, checksum, count, _ = BATCH_HEAD.unpack(head)
             body = stream.read(size)
             if len(body) < size or crc32c(body, previous) != checksum:
-                return  # a torn write, never acknowledged
+                return  # a torn write
             at = 0
             for _ in range(count):
                 length, record, _, kind, _, _ = RECORD_HEAD.unpack_from(body, at)

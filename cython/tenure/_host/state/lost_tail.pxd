@@ -1,0 +1,16 @@
+"""Whether a member may start although its log ends before the mark (_storage/mark.pyx). The opening thread only."""
+
+from libc.stdint cimport uint64_t
+
+from tenure._core.vec cimport Vec
+from tenure._raft.types cimport Configuration
+from tenure._storage.directory cimport Directory
+from tenure._storage.wal_state cimport RecoveredGroup
+
+cdef struct BaseConfiguration:
+    # What the file `members` records: the configuration at `index`. It does not follow later changes.
+    Configuration configuration
+    uint64_t index
+
+# A `MayLose` (_storage/wal_state.pxd), whose context is a BaseConfiguration.
+cdef bint has_few_voters(void* base, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil

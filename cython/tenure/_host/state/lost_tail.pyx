@@ -1,0 +1,74 @@
+"""Decides whether a member starts although its log has lost its end.
+
+From three voters on, the others have a majority, so they can replace the member, and it must not vote with what is left.
+With fewer, a refusal would stop the group and bring nothing back. So the member starts, and warns.
+
+The first group defines the membership of all. Its newest configuration counts, committed or not: the commit index may be
+in the part that is lost. Of a joint configuration, the incoming voters count.
+"""
+
+from libc.string cimport memset
+
+from tenure._core.vec cimport Vec
+from tenure._raft.changer cimport Changed, change_apply, configuration_is_sane
+from tenure._raft.conf_change cimport conf_change_decode
+from tenure._raft.membership_status cimport founding_decode
+from tenure._raft.types cimport OK, ConfChange, Configuration, Entry, is_change
+from tenure._storage.directory cimport Directory
+from tenure._storage.error cimport StorageError
+from tenure._storage.snapshot_file cimport SnapshotName, SnapshotSource, snapshot_list, snapshot_open, snapshot_source_close
+from tenure._storage.wal_state cimport RecoveredGroup
+
+cdef enum:
+    MIN_VOTERS_TO_REPLACE = 3
+
+
+cdef void follow_change(Configuration* configuration, const Entry* entry) noexcept nogil:
+    cdef Configuration founders
+    cdef ConfChange change
+    cdef Changed changed
+    if founding_decode(entry, NULL, &founders) == OK:
+        configuration[0] = founders
+    elif (
+            conf_change_decode(entry, &change) == OK and configuration_is_sane(configuration)
+            and change_apply(configuration, &change, &changed) == OK):
+        configuration[0] = changed.configuration
+
+
+cdef void follow_log(BaseConfiguration* newest, const RecoveredGroup* log) noexcept nogil:
+    cdef const Entry* entry
+    cdef size_t i
+    if log.has_snapshot and log.snapshot.index > newest.index:
+        newest.configuration = log.snapshot.configuration
+        newest.index = log.snapshot.index
+    for i in range(log.entries.size):
+        entry = &log.entries.data[i]
+        if entry.index > newest.index:
+            newest.index = entry.index
+            if is_change(entry):
+                follow_change(&newest.configuration, entry)
+
+
+cdef void follow_snapshots(BaseConfiguration* newest, const Directory* directory) noexcept nogil:
+    """A snapshot's file may be newer than all that is left of the log."""
+    cdef Vec[SnapshotName] names
+    cdef SnapshotSource* source
+    cdef StorageError error
+    cdef size_t i
+    memset(&names, 0, sizeof(names))
+    snapshot_list(directory, 0, &names, &error)
+    for i in range(names.size):
+        source = snapshot_open(directory, 0, &names.data[i], &error) if names.data[i].index > newest.index else NULL
+        if source != NULL:
+            newest.configuration = source.snapshot.configuration
+            newest.index = source.snapshot.index
+            snapshot_source_close(source)
+    names.release()
+
+
+cdef bint has_few_voters(void* base, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil:
+    cdef BaseConfiguration newest = (<BaseConfiguration*>base)[0]
+    if groups.size and groups.data[0].group == 0:
+        follow_log(&newest, &groups.data[0])
+    follow_snapshots(&newest, directory)
+    return newest.configuration.voters_count < MIN_VOTERS_TO_REPLACE

@@ -1,0 +1,61 @@
+"""Stops a follower whose leader lacks a committed entry.
+
+Raft rules that out (Leader Completeness, section 5.4) as long as every disk keeps what it has synced. It can happen after
+damage that no start has noticed, or after a directory was replaced by an older copy. The follower would then answer reads
+from a history that the group has left, and its log may be the last copy of acknowledged writes.
+
+Both checks report only what cannot occur between members with sound disks, however late a message arrives:
+
+- A member's term is at least the term in which its committed entries were committed, and messages of lower terms are
+  dropped. So the sender was elected with these entries, or has committed them itself. A leader never changes its entries.
+- A leader answers a read only after it has committed an entry of its own term, and a quorum has confirmed that it still
+  led after the request. So its commit index covers all that any member had committed before the request.
+
+A group that was recovered or restored has another nonce, so its messages never get here (admission.pyx). A new or replaced
+member has committed nothing. The checks belong to the hosts' rules (`found_by_all`); etcd/raft has none.
+"""
+
+from libc.stdint cimport uint64_t
+
+from tenure._raft.lease_rule cimport fail
+from tenure._raft.log cimport log_matches
+from tenure._raft.state cimport Raft
+from tenure._raft.types cimport ERR_LEADER_LACKS, Message
+
+
+cdef bint contradicts(const Raft* r, uint64_t index, uint64_t term, uint64_t leader_commit) noexcept nogil:
+    """Whether the leader's entry at `index`, of `term`, differs from one that is committed here."""
+    if index == 0 or index > r.log.committed:
+        return False
+    # A snapshot's file can become durable before the term in which its entries were committed. After a crash in between,
+    # a deposed leader may rightly differ from the snapshot. So there, only a committed entry of the leader is proof.
+    if index <= r.log.latest_snapshot.index and index > leader_commit:
+        return False
+    if index < r.log.offset:
+        return term > r.log.offset_term     # the entry is compacted, but terms never decrease within a log
+    return not log_matches(&r.log, index, term)
+
+
+cdef bint leader_check_entries(Raft* r, const Message* m) noexcept nogil:
+    cdef bint lacks
+    cdef size_t i = 0
+    if not r.config.found_by_all:
+        return True
+    if m.snapshot != NULL:
+        lacks = contradicts(r, m.snapshot.index, m.snapshot.term, m.snapshot.index)
+    else:
+        lacks = contradicts(r, m.index, m.log_term, m.commit)
+    while not lacks and i < m.entries.size and m.entries.data[i].index <= r.log.committed:
+        lacks = contradicts(r, m.entries.data[i].index, m.entries.data[i].term, m.commit)
+        i += 1
+    if lacks:
+        fail(r, ERR_LEADER_LACKS)
+    return not lacks
+
+
+cdef bint leader_check_read(Raft* r, uint64_t committed, uint64_t read_index) noexcept nogil:
+    # Only a newer leader can lack the entry: the leader of the entry's own term wrote it.
+    if read_index >= committed or not r.config.found_by_all or log_matches(&r.log, committed, r.term):
+        return True
+    fail(r, ERR_LEADER_LACKS)
+    return False

@@ -1,0 +1,120 @@
+"""The mark: a witness, outside the log, of how far the log was synced.
+
+Within the log, each batch is a witness for those before it, but the last batches have none. Without the mark, damage to
+them looks like a write that a power cut has torn. The mark is written after the log's sync and before the
+acknowledgement, so
+
+    mark <= the last synced batch        always: a torn write is never taken for damage
+    mark >= the last acknowledged batch  unless the machine lost power before the mark's own, rarer sync
+
+Earlier releases ignore the file, and may cut or replace the log beside it. But each of their starts rewrites `identity`
+without IDENTITY_HAS_MARK, and a mark counts only with that flag. A log that a tool has written lacks the flag, too.
+"""
+
+from libc.stdint cimport uint64_t
+from libc.string cimport memcmp, memcpy, memset
+
+from tenure._storage.directory cimport Directory, directory_note_mark
+from tenure._storage.error cimport STORAGE_FULL, storage_code_of
+from tenure._storage.file_seam cimport (
+    OPEN_CREATE, OPEN_EXISTING, OPEN_READ_ONLY, PATH_BYTES, directory_sync, file_close, file_open, file_read, file_sync,
+    file_unlink, file_write, path_join,
+)
+from tenure._storage.format cimport MARK_VERSION, MarkFile, file_header_checksum
+
+
+cdef void mark_path(const Directory* directory, char* into) noexcept nogil:
+    path_join(into, directory.path, b"reached")
+
+
+cdef void encode(MarkFile* file, const Directory* directory, uint64_t number) noexcept nogil:
+    memset(file, 0, sizeof(MarkFile))
+    memcpy(file.magic, b"tenureRE", 8)
+    file.version = MARK_VERSION
+    memcpy(file.cluster_id, directory.cluster_id, 16)
+    file.host_id = directory.host_id
+    file.number = number
+    file.checksum = file_header_checksum(file, sizeof(MarkFile))
+
+
+cdef int write_number(int fd, const Directory* directory, uint64_t number) noexcept nogil:
+    cdef MarkFile file
+    encode(&file, directory, number)
+    return file_write(fd, &file, sizeof(file), 0)
+
+
+cdef inline int unless_full(int result) noexcept nogil:
+    return 0 if storage_code_of(result) == STORAGE_FULL else result
+
+
+cdef uint64_t mark_read(const Directory* directory) noexcept nogil:
+    cdef char path[PATH_BYTES]
+    cdef MarkFile found, expected
+    cdef size_t got = 0
+    cdef int fd = -1, result
+    mark_path(directory, path)
+    if not directory.has_mark or file_open(path, OPEN_READ_ONLY, &fd) != 0:
+        return 0
+    result = file_read(fd, &found, sizeof(found), 0, &got)
+    file_close(fd)
+    if result != 0 or got != sizeof(found):
+        return 0
+    encode(&expected, directory, found.number)
+    return found.number if memcmp(&found, &expected, sizeof(found)) == 0 else 0
+
+
+cdef int create(const Directory* directory, const char* path, int* fd) noexcept nogil:
+    """Make an empty file. An old one is emptied in place if possible, so that the file's own sync voids the old number."""
+    cdef int result = file_open(path, OPEN_CREATE, fd)
+    if result == 0:
+        return 0
+    result = file_unlink(path)
+    if result == 0:
+        result = directory_sync(directory.path)
+    return file_open(path, OPEN_CREATE, fd) if result == 0 else result
+
+
+cdef int mark_open(Mark* mark, Directory* directory, uint64_t number) noexcept nogil:
+    cdef char path[PATH_BYTES]
+    cdef int result = 0
+    cdef bint is_new
+    mark_path(directory, path)
+    is_new = mark_read(directory) == 0 or file_open(path, OPEN_EXISTING, &mark.fd) != 0
+    if is_new:
+        result = create(directory, path, &mark.fd)
+    if result == 0:
+        mark.is_open = mark.is_synced = True
+        result = write_number(mark.fd, directory, number)
+    if result == 0:
+        result = file_sync(mark.fd)
+    if result == 0 and is_new:
+        result = directory_sync(directory.path) if directory.has_mark else directory_note_mark(directory)
+    if result != 0:
+        mark_close(mark)
+    return unless_full(result)
+
+
+cdef int mark_write(Mark* mark, const Directory* directory, uint64_t number) noexcept nogil:
+    if not mark.is_open:
+        return 0
+    mark.is_synced = False
+    return unless_full(write_number(mark.fd, directory, number))
+
+
+cdef int mark_sync(Mark* mark) noexcept nogil:
+    if not mark.is_open or mark.is_synced:
+        return 0
+    mark.is_synced = True
+    return unless_full(file_sync(mark.fd))
+
+
+cdef void mark_close(Mark* mark) noexcept nogil:
+    if mark.is_open:
+        file_close(mark.fd)
+    mark.is_open = False
+
+
+cdef void mark_remove(const Directory* directory) noexcept nogil:
+    cdef char path[PATH_BYTES]
+    mark_path(directory, path)
+    file_unlink(path)   # a failure is harmless: a directory that is not synced has no IDENTITY_HAS_MARK

@@ -1,0 +1,286 @@
+"""Reads what is intact in a member's directory, for `tenure recover`. It changes nothing; the caller holds the lock.
+
+A directory that a start would accept is read as a start reads it. In a damaged one, every batch whose checksums hold
+is read, also behind the damage. Each group then keeps the intact snapshot from which the log leads furthest without a
+gap. Entries behind a gap are lost, because each entry builds on the state that the earlier ones have left.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import uuid
+from collections import defaultdict
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._storage.error import REMEDIES
+from tenure._storage.inspection import LogReader, intact_batches, intact_header
+from tenure._storage.records import Entry, HardState, RecoveredGroup, Snapshot
+from tenure._storage.snapshot_file import SnapshotFolder
+from tenure.engine._directory import closing_snapshots
+from tenure.errors import CorruptLog, ForeignCluster, StorageError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+    from pathlib import Path
+
+    from tenure._storage.records import Record
+
+__all__ = ["Remains", "content_of", "is_damage", "owner_of_log", "read"]
+
+SNAPSHOT = re.compile(r"snap-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{16})")
+BLOCK_BYTES = 4096
+
+
+class Remains(NamedTuple):
+    """What a new cluster can be made of.
+
+    Attributes:
+        groups: the log of each group.
+        snapshots: the intact files that connect to each log.
+        damage: what is damaged and what is lost, in sentences.
+        is_salvaged: the logs were pieced together, so they may end earlier than other files expect.
+        closed_state: if the first group's log begins after a closing snapshot, the pieces of that snapshot.
+    """
+
+    groups: dict[int, RecoveredGroup]
+    snapshots: dict[int, list[Snapshot]]
+    damage: tuple[str, ...] = ()
+    is_salvaged: bool = False
+    closed_state: list[bytes] | None = None
+
+
+def is_damage(error: StorageError) -> bool:
+    """Whether a file is damaged, missing or unreadable for good. A wrong permission, for example, must lose nothing."""
+    return isinstance(error, CorruptLog) or (type(error) is StorageError and error.errno in (None, errno.EIO))
+
+
+def finding_of(error: StorageError) -> str:
+    return f"{str(error).removesuffix(f'. {REMEDIES}').removesuffix('; nothing was changed')}."
+
+
+def read(folder: Path, cluster_id: uuid.UUID) -> Remains:
+    """Read the directory.
+
+    Raises:
+        StorageError: nothing in it is intact, or it cannot be read for another reason than damage.
+    """
+    snapshots, errors = intact_snapshots(folder, cluster_id)
+    reached = 0
+    try:
+        with LogReader(folder, holds_lock=True) as reader:
+            reached = reader.reached
+            groups, _ = reader.recover()
+            short = list(short_segments(reader))
+        usable = {number: connecting(group, snapshots[number]) for number, group in groups.items()}
+        if all(usable[number] for number, group in groups.items() if group.snapshot is not None):
+            return Remains(groups, usable, (*short, *(f"{finding_of(one)} It is skipped." for one in errors)))
+        errors = errors or [StorageError("the snapshot that the log starts from is missing", path=str(folder))]
+    except StorageError as error:
+        if not is_damage(error):
+            raise
+        errors.insert(0, error)
+    remains = salvage(folder, cluster_id, snapshots, reached)
+    if not remains.groups:
+        errors[0].args = (f"{finding_of(errors[0])} No snapshot is intact, nor the log's beginning: restore a backup",)
+        raise errors[0]
+    return remains._replace(damage=(*map(finding_of, errors), *remains.damage))
+
+
+def short_segments(reader: LogReader) -> Iterator[str]:
+    for sequence in reader.segments:
+        reader.open_segment(sequence)
+        if reader.segment.size < reader.segment.capacity:
+            lost = "" if reader.reached else " Writes at its end may be lost."
+            yield f"{reader.segment.name} is shorter than its header says.{lost}"
+
+
+def listed_snapshots(folder: Path) -> Iterator[tuple[int, Snapshot]]:
+    """The group, index and term in the name of each snapshot file."""
+    for name in filter(None, (SNAPSHOT.fullmatch(path.name) for path in sorted(folder.glob("snap-*")))):
+        yield int(name[1], 16), Snapshot(int(name[2], 16), int(name[3], 16))
+
+
+def intact_snapshots(
+    folder: Path, cluster_id: uuid.UUID
+) -> tuple[defaultdict[int, list[Snapshot]], list[StorageError]]:
+    """The intact snapshots of each group, oldest first, and the errors of the others."""
+    files = SnapshotFolder(folder, cluster_id.bytes)
+    intact: defaultdict[int, list[Snapshot]] = defaultdict(list)
+    errors = []
+    for number, one in listed_snapshots(folder):
+        try:
+            files.verify(number, one.index, one.term)
+            intact[number].append(one)
+        except StorageError as error:
+            if not is_damage(error) and not isinstance(error, ForeignCluster):
+                raise
+            errors.append(error)
+    return intact, errors
+
+
+def connecting(group: RecoveredGroup, snapshots: list[Snapshot]) -> list[Snapshot]:
+    terms = {entry.index: entry.term for entry in group.entries}
+    if group.snapshot is not None:
+        terms[group.snapshot.index] = group.snapshot.term
+    return [one for one in snapshots if terms.get(one.index) == one.term]
+
+
+# -------------------------------------------------------------------------------------------------------- a damaged log
+
+
+def content_of(path: Path) -> bytes:
+    """The bytes of a file, with zeros for the blocks that the disk cannot read."""
+    with path.open("rb", buffering=0) as file:
+        blocks = []
+        for offset in range(0, os.fstat(file.fileno()).st_size, BLOCK_BYTES):
+            try:
+                blocks.append(os.pread(file.fileno(), BLOCK_BYTES, offset))
+            except OSError as error:
+                if error.errno != errno.EIO:
+                    raise
+                blocks.append(bytes(BLOCK_BYTES))
+    return b"".join(blocks)
+
+
+def owner_of_log(folder: Path) -> tuple[uuid.UUID, int] | None:
+    """The cluster and the member that the segments name; None unless their intact headers agree."""
+    owners = {intact_header(content_of(path)) for path in folder.glob("wal-*.log")}
+    found = [(uuid.UUID(bytes=one[0]), one[1]) for one in owners if one is not None]
+    return found[0] if len(found) == 1 else None
+
+
+class GroupPieces:
+    """The records of one group, from a log in which batches are missing.
+
+    Attributes:
+        hard: the latest hard state.
+        last_index: where the log ended, by the latest record that says so.
+        may_go_on: batches are missing behind that record.
+    """
+
+    def __init__(self) -> None:
+        self.hard = HardState()
+        self.last_index = 0
+        self.may_go_on = False
+        self._entries: dict[int, Entry] = {}
+        self._top = 0
+        self._follows_gap = False
+        self._committed = 0  # before the first gap behind the last entry
+        self._breaks: set[int] = set()  # the indexes of entries that may not belong behind their predecessors
+
+    def note_gap(self) -> None:
+        """Call where batches are missing."""
+        if not self._follows_gap:
+            self._committed = self.hard.commit
+        self.may_go_on = self._follows_gap = True
+
+    def add(self, record: Record) -> None:
+        """Call for each record, in order."""
+        value = record.value
+        if isinstance(value, HardState):
+            self.hard = value
+        elif isinstance(value, Entry):
+            self._append(value)
+        elif isinstance(value, Snapshot):
+            if not record.repeated and value.index in self._entries and self._entries[value.index].term != value.term:
+                self._entries.clear()  # the leader's snapshot has replaced them
+        else:
+            self.last_index, self.may_go_on = value, False
+
+    def _append(self, entry: Entry) -> None:
+        for index in range(entry.index + 1, self._top + 1):
+            self._entries.pop(index, None)
+        self._breaks.discard(entry.index)
+        before = self._entries.get(entry.index - 1)
+        # A missing batch may have replaced the predecessor, unless the same leader wrote both, or it was committed.
+        if self._follows_gap and before is not None and before.term != entry.term and before.index > self._committed:
+            self._breaks.add(entry.index)
+        self._entries[entry.index] = entry
+        self._top = self.last_index = entry.index
+        self.may_go_on = self._follows_gap = False
+
+    def behind(self, snapshot: Snapshot) -> list[Entry]:
+        """The entries that follow a snapshot without a gap."""
+        own = self._entries.get(snapshot.index)
+        found: list[Entry] = []
+        index, term = snapshot.index + 1, snapshot.term
+        if own is not None and own.term != term and index not in self._breaks:
+            return found  # the entries are of a history that the snapshot has replaced
+        while (entry := self._entries.get(index)) and entry.term >= term and not (found and index in self._breaks):
+            found.append(entry)
+            index, term = index + 1, entry.term
+        return found
+
+
+def read_pieces(folder: Path, cluster_id: uuid.UUID, numbers: Iterable[int], reached: int) -> dict[int, GroupPieces]:
+    groups = defaultdict(GroupPieces, {number: GroupPieces() for number in numbers})
+    last = 0
+
+    def note_gap() -> None:
+        for group in groups.values():
+            group.note_gap()
+
+    for path in sorted(folder.glob("wal-*.log")):
+        content = content_of(path)
+        if (owner := intact_header(content)) is not None and owner[0] != cluster_id.bytes:
+            continue
+        for batch in intact_batches(content):
+            if batch.number != last + 1:
+                note_gap()
+            last = batch.number
+            for record in batch.records:
+                if record.what != "oldest_needed":
+                    groups[record.group].add(record)
+    if not 0 < reached <= last:
+        note_gap()
+    return dict(groups)
+
+
+def closed_states(folder: Path) -> Iterator[tuple[Snapshot, list[bytes]]]:
+    """The intact closing snapshots of a replicated object, newest first."""
+    for one in closing_snapshots.listed(folder):
+        try:
+            yield Snapshot(one.last_index, one.term), one.read()
+        except StorageError as error:
+            if not is_damage(error):
+                raise
+
+
+def end_of(start: Snapshot, entries: list[Entry]) -> tuple[int, int]:
+    """The term and the index at which a log ends. The greater is the later, as in an election."""
+    last = entries[-1] if entries else start
+    return last.term, last.index
+
+
+def salvage(folder: Path, cluster_id: uuid.UUID, snapshots: dict[int, list[Snapshot]], reached: int) -> Remains:
+    named = list(listed_snapshots(folder))
+    pieces = read_pieces(folder, cluster_id, {0, *(number for number, _ in named)}, reached)
+    groups, usable, losses, closed_state = {}, {}, [], None
+    for number, log in sorted(pieces.items()):
+        starts = [*reversed(snapshots.get(number, [])), Snapshot(0, 0)]
+        start, entries = max(((one, log.behind(one)) for one in starts), key=lambda pair: end_of(*pair))
+        usable[number] = [start] if start.index else []
+        for closed, state in closed_states(folder) if number == 0 else ():
+            if end_of(closed, log.behind(closed)) > end_of(start, entries):
+                start, entries, closed_state, usable[number] = closed, log.behind(closed), state, []
+        term, last = end_of(start, entries)
+        if last:
+            commit = min(max(log.hard.commit, start.index), last)
+            hard = log.hard._replace(term=max(log.hard.term, term), commit=commit)
+            groups[number] = RecoveredGroup(hard, start if start.index else None, entries)
+        known = max(log.last_index, log.hard.commit, *(one.index for group, one in named if group == number), 0)
+        loss = describe_loss(start.index, last, known, may_go_on=log.may_go_on)
+        losses.append(loss if len(pieces) == 1 else f"Group {number}: {loss}")
+    return Remains(groups, usable, tuple(losses), is_salvaged=True, closed_state=closed_state)
+
+
+def describe_loss(start: int, last: int, known: int, *, may_go_on: bool) -> str:
+    """`start` and `last` bound what is kept. The log is known to have reached `known`."""
+    kept = [f"the snapshot at index {start:,}"] if start else []
+    kept += [f"the log up to index {last:,}"] if last > start else []
+    text = f"Intact: {' and '.join(kept) or 'nothing'}. "
+    if known > last:
+        return f"{text}Lost: the entries {last + 1:,} to {known:,}{', and any later ones' if may_go_on else ''}."
+    return f"{text}Lost: {'any later entries; their number is unknown' if may_go_on else 'no entry'}."

@@ -1,0 +1,52 @@
+"""Logs lose their ends, one member at a time. With the mark no acknowledged write is lost; without it some are."""
+
+from __future__ import annotations
+
+import dataclasses
+
+from tenure.sim.profile import MS, PROFILES, S
+from tenure.sim.scenario import LACKS, cut, first_leads
+from tenure.sim.schedule import Fault
+from tenure.sim.simulation import InvariantViolation, Simulation, StaleHistory
+
+SEEDS = range(1, 21)
+# Member 3 lags, so only member 2 has the leader's last entries. It loses them, and the leader is cut off.
+WORST_ORDER = (
+    *first_leads(3),
+    cut(4900 * MS, 1, 3),
+    cut(5 * S, 1, 2),
+    Fault(kind="damage", at_ns=5 * S, member=2, value=30, until_ns=5010 * MS),
+)
+
+
+def play_worst_order(seed, off=(), *, invariants=True):
+    profile = dataclasses.replace(PROFILES["calm"], founding=True, epoch_operations=100_000, epoch_unknown=0)
+    return Simulation(seed, profile, off, invariants=invariants, faults=WORST_ORDER).run(
+        operations=None, until_ns=12 * S
+    )
+
+
+def test_random_damage_loses_nothing_and_stops_no_follower():
+    changes = 0
+    for seed in SEEDS:
+        report = Simulation(seed, PROFILES["damage"]).run(operations=4_000)
+        assert report.ok, report.explain()
+        changes += report.counters["changes"]
+    assert changes > 2 * len(SEEDS), "too few damaged members were replaced"
+
+
+def test_the_same_worlds_fail_without_the_mark():
+    reports = (Simulation(seed, PROFILES["damage"], {"no-mark"}).run(operations=4_000) for seed in SEEDS)
+    found = (one for report in reports for one in report.violations)
+    assert any(isinstance(one, InvariantViolation) and one.what == LACKS for one in found)
+
+
+def test_the_group_waits_for_the_only_intact_copy():
+    for seed in range(1, 4):
+        report = play_worst_order(seed)
+        assert report.ok, report.explain()
+
+
+def test_without_the_mark_clients_see_the_loss():
+    reports = (play_worst_order(seed, {"no-mark"}, invariants=False) for seed in SEEDS)
+    assert any(isinstance(one, StaleHistory) for report in reports for one in report.violations)
