@@ -294,9 +294,9 @@ class NotALearner(InvalidArgument):
 
 
 class LearnerBehind(Refused):
-    """The learner has not caught up with the leader.
+    """The learner has not caught up with the leader, or cannot be reached.
 
-    Wait and promote it again. `id` is the learner.
+    Wait and promote it again. If the message names an address, check that first. `id` is the learner.
     """
 
     code = "learner_behind"

@@ -136,7 +136,7 @@ def replacement_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     """A line for each member of one cluster whose id is not the one in the settings."""
     return [
         f"member {id} is {former} in the settings: it has replaced member {former}. Start it as {former}, and call it "
-        f"{id} in other commands"
+        f"{id} in `tenure members` and `transfer-leader`"
         for id, former in settings_ids(reports).items()
     ]
 

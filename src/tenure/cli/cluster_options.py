@@ -103,18 +103,17 @@ def endpoints_of(
     """
     if url is None and addresses:
         return endpoints_at(addresses, token_file, ca)
-    from tenure._configuration.values import SettingsFile
+    from tenure._configuration.values import SettingsFile, location_of
     from tenure._configuration.variables import variable
-    from tenure.cli.store_options import located
 
     if url is None and variable("url") is None:
         raise click.UsageError(NO_CLUSTER)
     if url is not None and is_admin_typed():
         raise click.UsageError("Give either --admin or --url.")
     source = "TENURE_URL" if url is None else "--url"
-    if not isinstance(location := located(url), SettingsFile):
-        raise click.UsageError(f"{source} names no settings file. {NO_CLUSTER}")
     try:
+        if not isinstance(location := location_of(url), SettingsFile):
+            raise click.UsageError(f"{source} names no settings file. {NO_CLUSTER}")
         return listed_in(location, read_token(token_file), trust(ca), only_status=only_status)
     except TenureError as error:
         raise click.BadParameter(str(error), param_hint=source) from None

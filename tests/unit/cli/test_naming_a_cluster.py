@@ -140,3 +140,13 @@ def test_without_any_name_the_ways_are_listed(command):
     done = tenure(*command.split())
     assert done.exit_code == 2
     assert "with --admin, or the settings file with --url or TENURE_URL" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("url", "message"),
+    [("memory://", "TENURE_URL names no settings file"), ("tenur://127.0.0.1:1", "Invalid value for TENURE_URL")],
+)
+def test_a_refusal_names_the_variable_that_is_at_fault(url, message):
+    done = tenure("members", "list", TENURE_URL=url)
+    assert done.exit_code == 2
+    assert message in done.stderr
