@@ -381,7 +381,9 @@ def test_a_follower_with_the_better_copy_stops_and_keeps_it(tmp_path):
     """The leader's log loses its end and its mark. Then the member that lags elects it."""
     with loaded(tmp_path) as (cluster, load):
         cluster.stop(3)
-        load.write(6, 1)
+        for _ in range(6):
+            load.write(1, 1)
+            assert load.found_on(2) == load.count  # so each commit index arrives by itself
         cluster.stop_all(graceful=False)
         damage.zero_from(tmp_path / "1", b"write-10-")
         (tmp_path / "1" / "reached").unlink()

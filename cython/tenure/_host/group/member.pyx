@@ -440,7 +440,9 @@ cdef bint write_out(Member* m, Ready* ready) noexcept nogil:
         return False
     job.group = m.group
     job.number = ready.number
-    job.has_hard = ready.hard_changed
+    # A commit index that arrived by itself was not written. A follower stores it with its next entries, so that it still
+    # notices after a restart if a leader lacks them (_raft/leader_check.pyx).
+    job.has_hard = ready.hard_changed or (ready.role != LEADER and ready.entries.size != 0)
     job.hard = ready.hard
     # A command that makes a Python state machine raise can be skipped only if no leader has applied it
     # (`skipped_commands.pyx`). After a restart, all entries up to the stored commit index count as applied by some
