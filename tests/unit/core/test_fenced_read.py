@@ -55,7 +55,6 @@ def test_what_the_slower_way_raises_is_raised(parts):
         FencedRead(Fence(lease, AppliedIndex()), slower).lease_read(timeout=1)
 
 
-def test_the_time_limit_is_given_by_name(parts):
-    _, lease_read, _ = parts
-    with pytest.raises(TypeError):
-        lease_read(1.0)
+def test_the_time_limit_may_be_given_by_position(parts):
+    _, lease_read, asked = parts
+    assert (lease_read(1.0), asked) == (99, [1.0])
