@@ -4,6 +4,7 @@ from libc.stdint cimport int64_t
 
 from tenure._raft.election cimport become_follower
 from tenure._raft.freshness cimport stamp_answered_by_quorum
+from tenure._raft.reads cimport own_term_committed
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport NO_MEMBER
 
@@ -22,6 +23,9 @@ cdef int64_t backlog_limit_ns(int64_t election_timeout_ns) noexcept nogil:
 cdef bint backlog_check(Raft* r) noexcept nogil:
     if r.config.backlog_limit_ns == 0 or r.now_ns <= 0:
         return False
+    if r.has_given_way:
+        r.has_given_way = not own_term_committed(r)
+        r.answered_ns = r.now_ns
     # It never falls, so a new voter has the whole limit for its first answer.
     r.answered_ns = max(r.answered_ns or r.now_ns, min(r.now_ns, stamp_answered_by_quorum(r)))
     if r.now_ns - r.answered_ns <= r.config.backlog_limit_ns:
@@ -29,4 +33,5 @@ cdef bint backlog_check(Raft* r) noexcept nogil:
     become_follower(r, r.term, NO_MEMBER)
     r.election_timeout += EXTRA_TIMEOUTS * r.config.election_ticks
     r.backlog_step_downs += 1
+    r.has_given_way = True
     return True

@@ -408,6 +408,7 @@ cdef void step_other(Raft* r, const Message* m) noexcept nogil:
         r.campaign_at_ns = 0
         r.lead = r.heard_leader = m.from_
         r.leader_silent_ticks = r.excused_ticks = 0
+        r.has_given_way = False
         time_heard(r, m)
         freshness_on_leader_message(r, m)
         if m.type == MSG_APP:

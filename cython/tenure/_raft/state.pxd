@@ -292,6 +292,7 @@ cdef struct Raft:
     # On a leader: when it sent the newest message that a quorum has answered, or else when it was elected; 0 = unknown.
     int64_t answered_ns
     uint64_t backlog_step_downs     # how often this member has stepped down because `answered_ns` was too old
+    bint has_given_way      # since it last did, it has neither heard another leader nor committed in a term of its own
     # When to retry a pre-vote that a voter refused because it had promised a leader not to vote; 0 = not scheduled.
     int64_t campaign_at_ns
     uint64_t uncommitted_bytes

@@ -191,7 +191,7 @@ import asyncio, uvicorn
 from tenure._process import lifespans as module
 
 walks, walk = [], module.awaiting_frames
-module.awaiting_frames = lambda frames: walks.append(None) or walk(frames)
+module.awaiting_frames = lambda *given: walks.append(None) or walk(*given)
 module.SEARCH_S = module.REST_FACTOR = 0
 module.STARTING_S = 3600
 lifespans, may_start = module.lifespans(), asyncio.Event()

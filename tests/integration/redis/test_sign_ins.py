@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import select
+import socket
 
 import pytest
 from tests.harness.timing import NO_ELECTIONS
@@ -187,6 +188,36 @@ def test_an_outage_fails_commands_but_refuses_no_password(impatient):
         impatient.heal()
         for wire in (known, unknown):
             wait_until(lambda wire=wire: wire.call("GET", "price") == b"1")
+
+
+@pytest.mark.parametrize(
+    ("change", "sign_in", "reply", "user"),
+    [
+        ("ACL SETUSER reader on >new +acl|whoami", "AUTH reader new", b"LOADING", b"reader"),
+        ("ACL SETUSER default >new", "AUTH new", OK, b"default"),
+    ],
+)
+def test_a_client_that_goes_on_after_an_unchecked_sign_in_is_the_user_that_it_named(
+    impatient, change, sign_in, reply, user
+):
+    impatient.cut()
+    impatient.change(change)
+    with impatient.wire() as wire:
+        assert codes(wire, sign_in) == [reply]
+        impatient.heal()
+        passing = (b"LOADING", *NOT_EXECUTED)
+        assert wait_until(lambda: (found := code(wire.call("ACL", "WHOAMI"))) not in passing and found) == user
+
+
+def test_a_blocking_read_is_answered_although_its_client_has_shut_its_side_down(scene):
+    scene.change("XADD events 1-0 n 1")
+    scene.cut()
+    with scene.wire() as wire:
+        wire.pipeline("XREAD BLOCK 0 STREAMS events 0")
+        wire.socket.shutdown(socket.SHUT_WR)
+        scene.await_fence(wire)
+        scene.heal()
+        assert wire.reply() == [[b"events", [[b"1-0", [b"n", b"1"]]]]]
 
 
 def test_no_command_of_a_transaction_runs_alone_after_a_failed_fence(impatient):

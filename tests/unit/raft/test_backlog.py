@@ -6,7 +6,7 @@ import pytest
 
 from tenure._dev.raft.node import Message
 
-from .members import MS, NOW, elect, flush, member
+from .members import MS, NOW, append, elect, flush, member
 
 TICK = 100 * MS
 TIMEOUT, LIMIT = 10, 100  # ticks
@@ -20,9 +20,9 @@ def leading(**options):
     return node
 
 
-def ticks_as_leader(node, **sent_at):
+def ticks_as_leader(node, first=1, **sent_at):
     """Each tick brings an answer from members 2 and 3. `two` and `three` give the tick of its request."""
-    for tick in range(1, FOR_EVER):
+    for tick in range(first, FOR_EVER):
         now = NOW + tick * TICK
         for id, name in ((2, "two"), (3, "three")):
             stamp = NOW + int(sent_at[name](tick) * TICK)
@@ -67,3 +67,18 @@ def test_the_former_leader_lets_the_others_stand_first():
         ticks += 1
         node.tick(now + ticks * TICK)
     assert 3 * TIMEOUT <= ticks < 4 * TIMEOUT
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "another leader", "a commit"])
+def test_a_leader_that_nobody_has_replaced_stays_until_it_has_committed_its_log(meanwhile):
+    node, never = leading(), {"two": lambda _: -FOR_EVER, "three": lambda _: -FOR_EVER}
+    tick = ticks_as_leader(node, **never)
+    now = NOW + tick * TICK
+    if meanwhile == "another leader":
+        node.step(append(node.term + 1, 10, 1), now)
+    elect(node, now)
+    flush(node, now)
+    if meanwhile == "a commit":
+        node.step(Message("MsgAppResp", from_=2, to=1, term=node.term, index=node.entries[-1].index), now)
+    ticks = ticks_as_leader(node, tick, **never)
+    assert ticks == (FOR_EVER if meanwhile == "nothing" else tick + LIMIT + 1)

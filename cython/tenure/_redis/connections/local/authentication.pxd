@@ -13,7 +13,7 @@ cdef bint users_are_current(const ClientSide* s, const Client* c) noexcept nogil
 # For a new or reset client: authenticates it as `default`, if that needs no password.
 cdef void greet(ClientSide* s, Client* c) noexcept nogil
 # AUTH. `is_current` is the result of `users_are_current`. False: unknown user or wrong password, or a client that receives
-# pushes and so cannot become provisional. The client then keeps its current user.
+# pushes and so cannot become provisional. The client then keeps its current user, unless neither sign-in can be checked.
 cdef bint recognise(ClientSide* s, Client* c, Key name, Key password, bint is_current) noexcept nogil
 # Repeats a sign-in that is not confirmed, against current users. That confirms it, or signs the client out.
 cdef void sign_in_again(ClientSide* s, Client* c) noexcept nogil

@@ -11,7 +11,7 @@ from tenure._core.vec cimport Vec
 from tenure._redis.commands.pubsub cimport TO_KEY, TO_PATTERN
 from tenure._redis.connections.local.client_commands cimport end_client
 from tenure._redis.connections.requests.replies cimport op_abandon
-from tenure._redis.connections.state.types cimport FENCE_PASSED, Front, SignIn, Subscription
+from tenure._redis.connections.state.types cimport FENCE_FAILED, FENCE_PASSED, Front, SignIn, Subscription
 from tenure._redis.users.users cimport User, line_of, user_has_password, user_may_hear, user_read, user_release, users_in
 from tenure._store.tree.node cimport Root
 from tenure._store.tree.versions cimport versions_pin, versions_unpin
@@ -135,21 +135,31 @@ cdef inline bint receives_pushes(const Client* c) noexcept nogil:
     return c.subscriptions.size or c.monitoring or c.tracking.flags or c.tagged.size
 
 
-cdef bint recognise(ClientSide* s, Client* c, Key name, Key password, bint is_current) noexcept nogil:
-    cdef Vec[char] credentials
-    memset(&credentials, 0, sizeof(credentials))
-    if not (
-            (is_current or (
-                not receives_pushes(c) and credentials.append(name.bytes, name.size)
-                and credentials.append(password.bytes, password.size)))
-            and enter(s, c, name, password)):
-        credentials.release()
-        return False
-    note_sign_in(&c.sign_in, is_current)
-    c.sign_in.has_password = not is_current
+cdef bint keep_credentials(Client* c, Key name, Key password) noexcept nogil:
+    """Keep them for `sign_in_again`. Without memory, sign the client out and return False."""
+    note_sign_in(&c.sign_in, False)
+    c.sign_in.has_password = True
     c.sign_in.name_size = name.size
-    c.sign_in.credentials = credentials
-    return True
+    if c.sign_in.credentials.append(name.bytes, name.size) and c.sign_in.credentials.append(password.bytes, password.size):
+        return True
+    sign_out(c)
+    return False
+
+
+cdef bint recognise(ClientSide* s, Client* c, Key name, Key password, bint is_current) noexcept nogil:
+    cdef bint is_accepted
+    if not is_current and receives_pushes(c):
+        return False
+    is_accepted = enter(s, c, name, password)
+    if is_accepted and is_current:
+        note_sign_in(&c.sign_in, True)
+    elif is_accepted:
+        return keep_credentials(c, name, password)
+    elif not is_current and c.sign_in.fence == FENCE_FAILED and not c.sign_in.is_confirmed:
+        # The reply will be LOADING. Some clients go on after that, and must not do so as `default`, or get NOAUTH.
+        sign_out(c)
+        keep_credentials(c, name, password)
+    return is_accepted
 
 
 cdef void sign_in_again(ClientSide* s, Client* c) noexcept nogil:

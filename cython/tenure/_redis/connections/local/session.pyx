@@ -29,10 +29,11 @@ from tenure._redis.connections.pushes.tracking cimport stop_tracking
 from tenure._redis.connections.routing.cluster cimport cluster, confirm_group, put_store_fields
 from tenure._redis.connections.routing.sentinel cimport role, role_of, sentinel
 from tenure._redis.connections.state.types cimport (
-    HEARS_ALL, SESSION_AUTH, SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_DISCARD, SESSION_ECHO, SESSION_EXEC,
-    SESSION_HELLO, SESSION_INFO, SESSION_MULTI, SESSION_OPERATION, SESSION_PING, SESSION_PSUBSCRIBE, SESSION_PUBSUB,
-    SESSION_PUNSUBSCRIBE, SESSION_QUIT, SESSION_RESET, SESSION_ROLE, SESSION_SELECT, SESSION_SENTINEL, SESSION_SSUBSCRIBE,
-    SESSION_SUBSCRIBE, SESSION_SUNSUBSCRIBE, SESSION_UNSUBSCRIBE, SESSION_UNWATCH, SESSION_WATCH, forget_parts, forget_watched,
+    FENCE_FAILED, HEARS_ALL, SESSION_AUTH, SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_DISCARD, SESSION_ECHO,
+    SESSION_EXEC, SESSION_HELLO, SESSION_INFO, SESSION_MULTI, SESSION_OPERATION, SESSION_PING, SESSION_PSUBSCRIBE,
+    SESSION_PUBSUB, SESSION_PUNSUBSCRIBE, SESSION_QUIT, SESSION_RESET, SESSION_ROLE, SESSION_SELECT, SESSION_SENTINEL,
+    SESSION_SSUBSCRIBE, SESSION_SUBSCRIBE, SESSION_SUNSUBSCRIBE, SESSION_UNSUBSCRIBE, SESSION_UNWATCH, SESSION_WATCH,
+    forget_parts, forget_watched,
 )
 from tenure._redis.connections.state.wording cimport bulk_text, error, is_word, text_key, wrong_arity
 from tenure._redis.table cimport declare_session
@@ -47,7 +48,8 @@ cdef bint auth(ClientSide* s, Client* c, const Key* arguments, uint32_t count) n
     cdef bint is_current = users_are_current(s, c)
     if count > 3:
         return error(&c.output, b"ERR syntax error")
-    if count == 2 and not default_needs_password(s):
+    # After a failed fence the password is kept instead: `default` may have got one.
+    if count == 2 and not default_needs_password(s) and (is_current or c.sign_in.fence != FENCE_FAILED):
         return refuse_sign_in(
             s, c, is_current, b"ERR AUTH <password> called without any password configured for the default user. "
             b"Are you sure your configuration is correct?")

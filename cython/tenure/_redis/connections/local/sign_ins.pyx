@@ -7,7 +7,7 @@ from libcpp.atomic cimport memory_order_acquire
 from tenure._host.group.member cimport OUTCOME_GIVEN_UP
 from tenure._raft.types cimport ERR_NO_LEADER
 from tenure._redis.blocked cimport asks_to_wait
-from tenure._redis.call cimport FLAG_PUBSUB, GROUP_CLUSTER
+from tenure._redis.call cimport FLAG_PUBSUB, FLAG_READ, GROUP_CLUSTER
 from tenure._redis.connections.local.authentication cimport sign_in_again, users_are_current
 from tenure._redis.connections.requests.replies cimport op_fence, reply_code
 from tenure._redis.connections.routing.cluster cimport fail_transaction
@@ -89,7 +89,8 @@ cdef Check check_sign_in(ClientSide* s, Client* c, const Command* command, const
         return after_failed_fence(s, c, command)
     if not users_are_current(s, c):
         # A job or a lock must not be taken for a client that has left meanwhile.
-        return await_fence(s, c, command.session == SESSION_QUEUE or asks_to_wait(command, arguments, count))
+        return await_fence(s, c, command.session == SESSION_QUEUE or (
+            not command.flags & FLAG_READ and asks_to_wait(command, arguments, count)))
     if not c.sign_in.is_confirmed:
         sign_in_again(s, c)
     return CHECK_DONE
