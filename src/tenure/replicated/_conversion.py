@@ -58,8 +58,8 @@ class Conversion:
         self._names = [field.name for field in fields]
         self._new = set() if stored is None else set(self._names).difference(self._stored_names)
         self._gone = [name for name in self._stored_names if name not in self._names]
-        if stored is None:  # a dataclass keeps a constant default in the class, where old objects find it
-            self._to_fill = [one for one in fields if inspect.getattr_static(cls, one.name, cls) is not one.default]
+        if stored is None:
+            self._to_fill = [one for one in fields if one.name in self._slots or not is_in_class(cls, one)]
         else:
             self._to_fill = [one for one in fields if one.name in self._new or one.name in unfilled]
         self._defaults: dict[str, Callable[[], object] | None] = {}
@@ -74,9 +74,12 @@ class Conversion:
         values = self._values_of(state)
         if self._gone and not self._keeps_other_names:
             self._drop(values)
-        for field in self._to_fill:
-            if field.name not in values and (make := self._default_of(field)) is not None:
-                values[field.name] = make()
+        if self._stored_form is None and self._is_by_library and not self._is_model and values.keys() - self._names:
+            self._report_unknown(values)
+        else:
+            for field in self._to_fill:
+                if field.name not in values and (make := self._default_of(field)) is not None:
+                    values[field.name] = make()
         values = {name: values[name] for name in self._names if name in values} | values  # in the order of a new object
         if self._is_by_library:
             instance.__setstate__(self._model_state(values, state) if self._is_model else values)
@@ -112,6 +115,18 @@ class Conversion:
         for name in self._gone:
             values.pop(name, None)
 
+    def _report_unknown(self, values: dict[str, object]) -> None:
+        """Without a layout, values that attrs ignores are no error. But no default may hide a renamed field."""
+        gone = ", ".join(sorted(values.keys() - self._names))
+        warn_once(self._cls, f"has no field {gone} here, so the stored values are dropped")
+        for field in self._to_fill:
+            if field.name not in values:
+                warn_once(
+                    self._cls,
+                    f"has stored objects that lack the field {self._cls.__qualname__}.{field.name}, and it may be "
+                    f"{gone} under another name. They are loaded without it: keep the former field beside the new one",
+                )
+
     def _default_of(self, field: Field) -> Callable[[], object] | None:
         if field.name not in self._defaults:
             make, why = default_of(field)
@@ -138,6 +153,12 @@ class Conversion:
             f"stored objects lack the field {self._cls.__qualname__}.{name}, and it may be {self._gone[0]} under "
             "another name: keep the former field beside the new one, or give the class a method __setstate__"
         )
+
+
+def is_in_class(cls: type, field: Field) -> bool:
+    """Whether an object without the field finds it in its class: as a constant default, or through a descriptor."""
+    found = inspect.getattr_static(cls, field.name, cls)
+    return found is field.default or hasattr(type(found), "__set__")
 
 
 def default_of(field: Field) -> tuple[Callable[[], object] | None, str]:

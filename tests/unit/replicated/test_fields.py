@@ -207,6 +207,27 @@ def test_objects_without_a_layout_always_load(written, caplog):
     assert "lack the field Item.title" in caplog.text
 
 
+def test_no_default_hides_a_renamed_field_of_attrs_without_a_layout(written, caplog):
+    data = pickle.dumps(written("@attrs.define\nclass Item:", "cents: int")(cents=3000))
+    written("@attrs.define\nclass Item:", "balance: int = 0")
+    assert not hasattr(loads(data), "balance")
+    assert "Item.balance, and it may be cents under another name" in caplog.text
+
+
+def test_a_removed_field_of_attrs_without_a_layout_is_named(written, caplog):
+    data = pickle.dumps(written("@attrs.define\nclass Item:", "name: str", "cents: int")("hat", 30))
+    assert written("@attrs.define\nclass Item:", "name: str")("hat") == loads(data)
+    assert "has no field cents here" in caplog.text
+
+
+@pytest.mark.parametrize("declared", ["cents", ("cents", 0)], ids=["required", "with a default"])
+def test_a_field_behind_a_descriptor_is_not_missing_without_a_layout(define, caplog, declared):
+    cls = define("plain", declared)
+    cls.cents = property(lambda self: self.kept, lambda self, value: setattr(self, "kept", value))
+    assert vars(loads(pickle.dumps(cls(cents=30)))) == {"kept": 30}
+    assert not caplog.text
+
+
 def test_the_nameless_state_of_an_old_attrs_is_left_to_it(written):
     cls = written("@attrs.define\nclass Item:", "name: str", "cents: int")
     with pytest.MonkeyPatch.context() as patch:
