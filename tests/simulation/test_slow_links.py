@@ -96,12 +96,3 @@ def test_such_a_fault_is_written_and_read_as_text():
     for fault in (THROTTLED, slow("out", S)):
         time, _, rest = fault_line(fault).partition(" ")
         assert read_fault(instant(time), rest) == dataclasses.replace(fault, from_ns=fault.at_ns)
-
-
-def test_an_append_that_takes_longer_than_the_limit_does_not_stop_the_only_member_that_can_lead():
-    """Member 3 is down, and member 2 lacks the entry. So member 1 must get it through in the end."""
-    down = Fault(kind="crash", at_ns=BEGIN_NS, member=3, until_ns=1000 * S)
-    throttled = dataclasses.replace(THROTTLED, value=13 * S)
-    profile = dataclasses.replace(CALM, max_inflight_messages=1, liveness_ns=1000 * S)
-    for seed in range(1, 4):
-        assert counted([down, throttled], 1 * S, 120 * S, seed, profile)["committed"] > 0

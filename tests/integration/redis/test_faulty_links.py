@@ -137,3 +137,14 @@ def test_a_leader_behind_a_growing_backlog_gives_way(tmp_path, network, caplog):
         with Wire(successor.port) as wire:
             wait_until(lambda: wire.call("SET", "small", 1) == OK)
         network.hurry(former.id)
+
+
+def test_a_value_that_takes_longer_than_the_backlogs_limit_does_not_stop_a_group_of_two(tmp_path, network):
+    """Only the member that has the value can be elected, so it must get the value through in the end."""
+    with cluster(tmp_path, 2, replace(FAILOVER, election_timeout_s=1.0), network=network) as members:
+        leader, follower = members.leader(), members.follower()
+        network.directions[leader.id, follower.id].bytes_per_s = MIB // 12
+        with Wire(leader.port) as wire:
+            wire.send(encode("SET", "large", bytes(MIB)))
+            with Wire(follower.port) as reader:
+                wait_until(lambda: reader.call("STRLEN", "large") == MIB)
