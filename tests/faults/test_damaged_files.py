@@ -209,6 +209,47 @@ def test_with_fewer_than_three_voters_the_member_warns_and_starts(tmp_path, capl
         assert "damaged" not in caplog.text
 
 
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_snapshot_of_lost_entries_never_replaces_later_writes(tmp_path, kind):
+    """The log loses a whole term. The new entries then get the indexes of that term's snapshot."""
+    with loaded(tmp_path, kind, size=1) as (cluster, load):
+        cluster.stop(1)
+        cluster.start(1)
+        load.write(1, 1)
+        load.snapshot()
+        lost_terms = [group.status().term for group in cluster.engines[1].groups]
+        cluster.stop(1)
+        damage.zero_from(tmp_path / "1", b"write-8-")
+        cluster.start(1)
+        load.count = 100
+        load.write(4, 1)
+        assert all(
+            group.status().term > lost for group, lost in zip(cluster.engines[1].groups, lost_terms, strict=True)
+        )
+        cluster.kill(1)
+        cluster.start(1)
+        if kind == "class":
+            assert cluster.replicas[1].read(lambda notes: notes.texts[8:]) == [text_of(100 + n) for n in range(4)]
+        elif kind == "store":
+            assert cluster.stores[1].get_many([text_of(9), text_of(100)]) == [None, b"1"]
+        assert load.found_on(1) == 12
+
+
+def test_a_backup_takes_no_snapshot_of_lost_entries(tmp_path):
+    with loaded(tmp_path, size=1) as (cluster, load):
+        load.snapshot()
+        cluster.stop(1)
+        damage.zero_from(tmp_path / "1", b"write-4-")
+        cluster.start(1)
+        cluster.stores[1]["later"] = b"1"
+        with (tmp_path / "backup").open("wb") as file:
+            backup.Backup(cluster.engines[1], HANG_S).write(file)
+        cluster.stop(1)
+        backup.restore(tmp_path / "backup", tmp_path / "restored", cluster=None, member_id=1, voters=[1])
+        cluster.start(1, directory=tmp_path / "restored")
+        assert cluster.stores[1].get("later") == b"1"
+
+
 @pytest.mark.parametrize("kind", ["store", "class"])
 def test_a_group_that_has_shrunk_to_one_leads_after_a_restart(tmp_path, kind):
     """No snapshot and no later write records that the last removal is committed."""

@@ -145,7 +145,8 @@ class Backup:
 
     def _newest(self, group: int) -> tuple[int, int]:
         """An older snapshot than the one that was taken would lack acknowledged writes."""
-        newest = max(self._folder.list(group), default=(0, 0))
+        # The term counts first: if the log once lost its end, a snapshot of the lost entries may have a higher index.
+        newest = max(self._folder.list(group), key=lambda one: (one[1], one[0]), default=(0, 0))
         if newest[0] < self._indexes[group]:
             directory = self._engine.directory
             raise StorageError(

@@ -51,7 +51,7 @@ from tenure._host.requests.peer_requests cimport peer_requests_new
 from tenure._host.requests.replica cimport Replica
 from tenure._host.snapshots.scheduling cimport snapshots_load
 from tenure._host.state.gauges cimport gauge_set
-from tenure._host.state.lost_tail cimport BaseConfiguration, has_few_voters
+from tenure._host.state.lost_tail cimport BaseConfiguration, has_few_voters, skip_lost_terms
 from tenure._host.state.roster cimport ROSTER_FULL, ROSTER_MALFORMED, ROSTER_MEMBERS, RosterCode, roster_set_own, roster_set
 from tenure._host.submissions cimport (
     SUBMIT_ASSIGN, SUBMIT_CAMPAIGN, SUBMIT_CHANGE, SUBMIT_CREDENTIALS, SUBMIT_DELIVER, SUBMIT_MEET,
@@ -68,7 +68,8 @@ from tenure._raft.types cimport MAX_CHANGES, MAX_MEMBERS, OK, ConfChange, Config
 from tenure._storage.directory cimport directory_open
 from tenure._storage.error cimport DETAIL_SHORT, STORAGE_OK, StorageError, refusal_to_start
 from tenure._storage.wal cimport (
-    RecoveredGroup, Wal, wal_forget_recovered, wal_open_marked, wal_recovered, wal_recovered_count, wal_torn_offset,
+    RecoveredGroup, Wal, wal_error, wal_forget_recovered, wal_open_marked, wal_recovered, wal_recovered_count,
+    wal_torn_offset,
 )
 
 from tenure._process.fork_gate import get_logger
@@ -225,6 +226,7 @@ cdef class HostCore(GroupCore):
     cdef int open_log(
             self, str directory, bytes cluster_id, uint64_t host_id, WalOptions* options, BaseConfiguration* base) except -1:
         cdef StorageError error
+        cdef int code
         cdef bytes path = os.fsencode(directory)
         cdef const char* name = path
         cdef const uint8_t* cluster = cluster_id
@@ -247,7 +249,12 @@ cdef class HostCore(GroupCore):
                 self.host.directory, options.segment_bytes, options.sync, has_few_voters, base, &error)
         if self.host.wal == NULL:
             raise refusal_to_start(&error)
-        return warn_of_log_end(self.host.wal, host_id)
+        warn_of_log_end(self.host.wal, host_id)
+        with nogil:
+            code = skip_lost_terms(self.host.wal, base)
+        if code != STORAGE_OK:
+            raise refusal_to_start(wal_error(self.host.wal))
+        return 0
 
     cdef int open_state(self, Member* m, RecoveredGroup* found, Snapshot* chosen) except -1:
         """Load the newest snapshot after which the log continues without a gap.

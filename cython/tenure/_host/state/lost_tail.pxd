@@ -5,7 +5,7 @@ from libc.stdint cimport uint64_t
 from tenure._core.vec cimport Vec
 from tenure._raft.types cimport Configuration
 from tenure._storage.directory cimport Directory
-from tenure._storage.wal_state cimport RecoveredGroup
+from tenure._storage.wal_state cimport RecoveredGroup, Wal
 
 cdef struct BaseConfiguration:
     # What the file `members` records: the configuration at `index`. It does not follow later changes.
@@ -14,3 +14,5 @@ cdef struct BaseConfiguration:
 
 # A `MayLose` (_storage/wal_state.pxd), whose context is a BaseConfiguration.
 cdef bint has_few_voters(void* base, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil
+# Call when the log is open. A sole voter that has lost batches moves past the terms that they may have had. A StorageCode.
+cdef int skip_lost_terms(Wal* wal, const BaseConfiguration* base) noexcept nogil

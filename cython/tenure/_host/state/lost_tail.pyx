@@ -7,6 +7,7 @@ The first group defines the membership of all. Its newest configuration counts, 
 in the part that is lost. Of a joint configuration, the incoming voters count.
 """
 
+from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
@@ -15,9 +16,10 @@ from tenure._raft.conf_change cimport conf_change_decode
 from tenure._raft.membership_status cimport founding_decode
 from tenure._raft.types cimport OK, ConfChange, Configuration, Entry, is_change
 from tenure._storage.directory cimport Directory
-from tenure._storage.error cimport StorageError
+from tenure._storage.error cimport STORAGE_OK, StorageError
 from tenure._storage.snapshot_file cimport SnapshotName, SnapshotSource, snapshot_list, snapshot_open, snapshot_source_close
-from tenure._storage.wal_state cimport RecoveredGroup
+from tenure._storage.wal cimport wal_add, wal_flush
+from tenure._storage.wal_state cimport RecoveredGroup, Wal
 
 cdef enum:
     MIN_VOTERS_TO_REPLACE = 3
@@ -66,9 +68,35 @@ cdef void follow_snapshots(BaseConfiguration* newest, const Directory* directory
     names.release()
 
 
-cdef bint has_few_voters(void* base, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil:
-    cdef BaseConfiguration newest = (<BaseConfiguration*>base)[0]
+cdef Configuration newest_configuration(
+        const BaseConfiguration* base, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil:
+    cdef BaseConfiguration newest = base[0]
     if groups.size and groups.data[0].group == 0:
         follow_log(&newest, &groups.data[0])
     follow_snapshots(&newest, directory)
-    return newest.configuration.voters_count < MIN_VOTERS_TO_REPLACE
+    return newest.configuration
+
+
+cdef bint has_few_voters(void* base, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil:
+    return newest_configuration(<BaseConfiguration*>base, directory, groups).voters_count < MIN_VOTERS_TO_REPLACE
+
+
+cdef int skip_lost_terms(Wal* wal, const BaseConfiguration* base) noexcept nogil:
+    # No other voter reminds a sole voter of the terms that it has lost. If it led in one of them again, its new entries
+    # would pass for the lost ones, and a later start would load a snapshot of those. Each election takes a batch.
+    cdef Configuration configuration
+    cdef RecoveredGroup* group
+    cdef uint64_t lost = wal.lost_batches
+    cdef size_t i
+    if lost == 0:
+        return STORAGE_OK
+    configuration = newest_configuration(base, wal.directory, &wal.recovered)
+    if configuration.voters_count != 1 or configuration.voters[0] != wal.directory.member_id:
+        return STORAGE_OK
+    for i in range(wal.recovered.size):
+        group = &wal.recovered.data[i]
+        if group.hard.term != 0:
+            group.hard.term += lost
+            group.hard.vote = 0
+            wal_add(wal, group.group, &group.hard, NULL, 0)     # the flush reports a failure
+    return wal_flush(wal)
