@@ -17,5 +17,6 @@ pytestmark = [
 ]
 
 
+@pytest.mark.speed
 def test_an_upgrade_that_waits_only_for_health(tmp_path):
     restart_by_health(tmp_path, 200, previous_packages(full_name("103f9ecf"), commands=True))

@@ -207,6 +207,8 @@ def test_both_builds_share_links_that_stay_down_go_silent_or_are_slow(tmp_path: 
 @pytest.mark.uninstrumented
 def test_a_former_follower_that_does_not_notice_silence_takes_no_job(tmp_path: Path, former: Path) -> None:
     """The follower keeps greeting, so the leader has only the missing replies to go by."""
+    if (former.parent / "cython/tenure/_net/silence.pyx").exists():
+        pytest.skip("that build notices silence, and replaces the connection itself")
     cluster = ProcessCluster(tmp_path, config=NO_ELECTIONS, network="proxy")
     cluster.packages[2] = former
     with cluster, Wire(cluster.redis_ports[1]) as producer, Wire(cluster.redis_ports[2]) as worker:
