@@ -19,6 +19,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure import admin
 from tenure.engine import NativeEngine
+from tenure.engine._membership.changes import GroupMembership
 from tenure.errors import AddressUnavailable, Closed, ForeignCluster, InvalidArgument, StorageError, Timeout, TooLarge
 
 
@@ -261,7 +262,7 @@ def test_the_refusal_of_another_members_directory_names_both(tmp_path, owner, na
         assert (caught.value.found, caught.value.expected) == (str(owner), "2")
 
 
-def test_a_lone_member_under_a_list_of_three_warns_and_serves(tmp_path, caplog):
+def test_a_lone_member_under_a_list_of_three_warns_and_serves(tmp_path, caplog, monkeypatch):
     members = free_addresses([1, 2, 3])
 
     def warns(directory, listed):
@@ -274,6 +275,8 @@ def test_a_lone_member_under_a_list_of_three_warns_and_serves(tmp_path, caplog):
     assert warns("alone", members)
     with tenure.open(tmp_path / "alone", cluster="shop", members=members) as store:
         assert store.increment("n", timeout=HANG_S) == 1
+        refresh = GroupMembership.refresh  # is made late, so that the member closes before it hears of the change
+        monkeypatch.setattr(GroupMembership, "refresh", lambda group: (time.sleep(0.3), refresh(group)))
         store.engine.add_learner(2, members[2], timeout=HANG_S)
     assert not warns("alone", members)
 

@@ -7,6 +7,7 @@ first, the log or a peer supplies the change again.
 
 from __future__ import annotations
 
+import contextlib
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -190,11 +191,9 @@ class GroupMembership:
 
     def refresh(self) -> None:
         """Fetch the membership and save it. Called by the events thread, and once at the start."""
-        try:
+        with contextlib.suppress(TenureError):  # stopped or busy; the change is in the log, and a later call fetches it
             self.current(time.monotonic_ns() + ASK_NS)
-        except TenureError:
-            return  # stopped or busy; the change is in the log, and a later call fetches it
-        self.keep()
+        self.keep()  # even then: `change` may have fetched the membership just before the member was closed
 
     def keep(self) -> None:
         """Write the roster if it has changed."""
