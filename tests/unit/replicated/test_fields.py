@@ -11,8 +11,6 @@ import sys
 import uuid
 from dataclasses import field
 
-import attrs
-import pydantic
 import pytest
 
 from tenure.replicated import _unpickling
@@ -132,8 +130,11 @@ WRITERS = pytest.mark.parametrize("write", [dumps, pickle.dumps], ids=["with lay
 
 @pytest.fixture
 def written(monkeypatch):
+    # The tests of wheels run without these libraries, since pydantic has no binary for every new Python.
+    libraries = {name: pytest.importorskip(name) for name in ("attrs", "pydantic")}
+
     def version(head, *lines):
-        namespace = {"__name__": __name__, "attrs": attrs, "pydantic": pydantic, "dataclasses": dataclasses}
+        namespace = {"__name__": __name__, "dataclasses": dataclasses, **libraries}
         exec(compile("\n    ".join([head, *lines]), "item", "exec", dont_inherit=True), namespace)
         monkeypatch.setattr(sys.modules[__name__], "Item", namespace["Item"], raising=False)
         return namespace["Item"]
@@ -152,7 +153,7 @@ def test_an_old_object_equals_a_new_one(written, library, write):
     new = [later(name="hat", cents=30), later(name="coat")]
     assert ([hat, coat], repr([hat, coat])) == (new, repr(new))
     assert hat.tags is not coat.tags
-    if isinstance(hat, pydantic.BaseModel):
+    if "BaseModel" in head:
         assert (hat.model_dump_json(), hat.model_fields_set) == (new[0].model_dump_json(), {"name", "cents"})
 
 
@@ -231,7 +232,7 @@ def test_a_field_behind_a_descriptor_is_not_missing_without_a_layout(define, cap
 def test_the_nameless_state_of_an_old_attrs_is_left_to_it(written):
     cls = written("@attrs.define\nclass Item:", "name: str", "cents: int")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(cls, "__getstate__", attrs.astuple)
+        patch.setattr(cls, "__getstate__", lambda item: (item.name, item.cents))
         data = pickle.dumps(cls("hat", 30))
     assert loads(data) == cls("hat", 30)
 
