@@ -23,7 +23,9 @@ class Direction:
 
     Attributes:
         delay_s: how long each chunk is kept. Bytes that arrive meanwhile form the next chunk.
-        bytes_per_s: the bandwidth of each connection; None: no limit.
+        bytes_per_s: the bandwidth of each connection; None: no limit. Far below 1 MiB/s, a full link between members
+            seems dead instead of slow. Nothing arrives between two chunks of 64 KiB, and a member closes a connection
+            whose receive window stays shut for two seconds.
         change: returns the bytes that are forwarded in place of a chunk.
         recorded: set it to a `bytearray`, and it receives all chunks as they arrived.
         forwarded_bytes: how many bytes have been let through.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from dataclasses import replace
 
 import pytest
@@ -12,6 +13,7 @@ from tests.harness.wire import Status, Wire, encode
 from .cluster import cluster
 
 MIB = 1 << 20
+SLOW_BYTES_PER_S = MIB  # see `Direction` before you lower it
 OK = Status(b"OK")
 SILENCE = "nothing has arrived from member"
 DIRECTIONS = ["commands", "answers", "both"]
@@ -89,8 +91,8 @@ def test_a_slow_link_is_not_silent(members, network, caplog):
     """The greetings wait behind the value for eight seconds, and so do the follower's replies to heartbeats."""
     leader, follower = members.leader(), members.follower()
     with blocked_worker(leader, follower) as worker, Wire(leader.port) as wire:
-        network.directions[leader.id, follower.id].bytes_per_s = MIB // 8
-        assert wire.call("SET", "large", bytes(MIB)) == OK
+        network.directions[leader.id, follower.id].bytes_per_s = SLOW_BYTES_PER_S
+        assert wire.call("SET", "large", bytes(8 * MIB)) == OK
         members.local.converge()
         assert wire.run("RPUSH jobs one; LLEN jobs") == [1, 0]
         assert worker.reply() == [b"jobs", b"one"]
@@ -107,7 +109,7 @@ def test_a_large_value_does_not_depose_the_leader(tmp_path, network, direction):
             leader, follower = members.leader(), members.follower()
             (pair,) = pairs_of(direction, leader, follower)
             term = gauge(leader, "term")
-            network.directions[pair].bytes_per_s = MIB
+            network.directions[pair].bytes_per_s = SLOW_BYTES_PER_S
             with Wire(follower.port if direction == "commands" else leader.port) as wire:
                 reply = wire.call("SET", "large", bytes(5 * MIB // 2))
             network.hurry(leader.id)
@@ -117,16 +119,19 @@ def test_a_large_value_does_not_depose_the_leader(tmp_path, network, direction):
 
 
 def test_a_leader_behind_a_growing_backlog_gives_way(tmp_path, network, caplog):
-    """Each value arrives within a second, but all of them would take a minute, and more keep coming."""
-    with cluster(tmp_path, 3, FAILOVER, network=network) as members:
+    """Each message arrives within a second, but all of them would take half a minute."""
+    with cluster(tmp_path, 3, replace(FAILOVER, election_timeout_s=1.0), network=network) as members:
 
         def throttled_leader():
+            caplog.clear()
             leader = members.leader()
-            with Wire(leader.port).confirmed() as wire:
+            with ExitStack() as stack:
+                wires = [stack.enter_context(Wire(leader.port).confirmed()) for _ in range(4)]
                 for other in members.members.keys() - {leader.id}:
-                    network.directions[leader.id, other].bytes_per_s = MIB // 8
-                wire.send(encode("SET", "file", bytes(MIB // 8)) * 60)
-                wait_until(lambda: gauge(leader, "leader") != leader.id, "it steps down")
+                    network.directions[leader.id, other].bytes_per_s = SLOW_BYTES_PER_S
+                for wire in wires:  # a send of more than 8 MiB would wait for the slow links
+                    wire.send(encode("SET", "file", bytes(MIB // 8)) * 56)
+                wait_until(lambda: f"member {leader.id} no longer leads" in caplog.text, "it steps down")
             if f"member {leader.id}: its messages have long waited" in caplog.text:
                 return leader
             network.hurry(leader.id)  # a stall of the machine has caused an election
@@ -143,8 +148,9 @@ def test_a_value_that_takes_longer_than_the_backlogs_limit_does_not_stop_a_group
     """Only the member that has the value can be elected, so it must get the value through in the end."""
     with cluster(tmp_path, 2, replace(FAILOVER, election_timeout_s=1.0), network=network) as members:
         leader, follower = members.leader(), members.follower()
-        network.directions[leader.id, follower.id].bytes_per_s = MIB // 12
+        network.directions[leader.id, follower.id].bytes_per_s = SLOW_BYTES_PER_S
         with Wire(leader.port) as wire:
-            wire.send(encode("SET", "large", bytes(MIB)))
+            wire.send(encode("SET", "large", bytes(12 * MIB)))
+            wait_until(lambda: gauge(follower, "term") > 1, "the first attempt ends")
             with Wire(follower.port) as reader:
-                wait_until(lambda: reader.call("STRLEN", "large") == MIB)
+                wait_until(lambda: reader.call("STRLEN", "large") == 12 * MIB)
