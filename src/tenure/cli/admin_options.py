@@ -27,6 +27,7 @@ __all__ = [
     "console_for_tables",
     "echo_json",
     "read_token",
+    "source_of",
     "trust",
 ]
 
@@ -84,6 +85,11 @@ def admin_options(command: Decorated, *, needs_address: bool = True) -> Decorate
     ):
         command = option(command)
     return command
+
+
+def source_of(url: str | None, option: str = "--url") -> str:
+    """Return what a refusal of a URL blames: the option, or the variable if the option was not given."""
+    return "TENURE_URL" if url is None else option
 
 
 def console_for_tables() -> Console:

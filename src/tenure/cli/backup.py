@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from tenure._configuration import values
-from tenure.cli.admin_options import admin_options, ask, echo_json
+from tenure.cli.admin_options import admin_options, ask, echo_json, source_of
 from tenure.cli.cluster_options import endpoints_of
 from tenure.cli.directory_type import Directory
 from tenure.cli.store_options import directory_of, located
@@ -65,7 +65,7 @@ def backup(
         work = partial(save_from_here, location, file, replace=replace, timeout_s=timeout)
     elif isinstance(location, MembersUrl):
         why = "members send backups from their admin address: use --admin, or give their settings file"
-        raise click.BadParameter(why, param_hint="--url")
+        raise click.BadParameter(why, param_hint=source_of(url))
     else:
         at = endpoints_of(addresses, url, token_file, ca)
         work = partial(save_backup, at.addresses, file, replace=replace, timeout_s=timeout, token=at.token, tls=at.tls)
@@ -107,7 +107,9 @@ class Target(Directory):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """See `Directory`."""
-        return located(value) if names_postgresql(str(value)) else super().convert(value, param, ctx)
+        if names_postgresql(str(value)):
+            return located(value, option="DIRECTORY")
+        return super().convert(value, param, ctx)
 
 
 @click.command("restore")

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from tenure.cli.admin_options import admin_options, read_token, trust
+from tenure.cli.admin_options import admin_options, read_token, source_of, trust
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
@@ -110,7 +110,7 @@ def endpoints_of(
         raise click.UsageError(NO_CLUSTER)
     if url is not None and is_admin_typed():
         raise click.UsageError("Give either --admin or --url.")
-    source = "TENURE_URL" if url is None else "--url"
+    source = source_of(url)
     try:
         if not isinstance(location := location_of(url), SettingsFile):
             raise click.UsageError(f"{source} names no settings file. {NO_CLUSTER}")

@@ -103,10 +103,10 @@ def status(
     typed = (*arguments, *(addresses if is_admin_typed() else ()))
     if typed and url is not None:
         raise click.UsageError("Give either admin addresses, or a settings file or URL.")
-    if not typed and names_postgresql(store := os.environ.get("TENURE_URL", "") if url is None else url):
+    if not typed and names_postgresql(os.environ.get("TENURE_URL", "") if url is None else url):
         from tenure.cli.postgresql import database_url, show_status
 
-        show_status(database_url(store), wait or timeout, as_json=as_json)
+        show_status(database_url(url), wait or timeout, as_json=as_json)
     from tenure.admin.sentences import (
         job_lines,
         notice_lines,

@@ -15,7 +15,7 @@ from click.core import ParameterSource
 
 from tenure._configuration import values
 from tenure._configuration.variables import client_password, variable
-from tenure.cli.admin_options import EXIT_REFUSED, EXIT_UNKNOWN, leave, trust
+from tenure.cli.admin_options import EXIT_REFUSED, EXIT_UNKNOWN, leave, source_of, trust
 from tenure.cli.directory_type import Directory
 from tenure.engine._network.password_files import password_in
 from tenure.engine._network.urls import MembersUrl, MemoryUrl, PostgresqlUrl
@@ -123,15 +123,15 @@ def of_one_group(command: Callable[..., None]) -> Callable[..., None]:
     return run
 
 
-def located(url: str | None) -> Reachable:
-    """Interpret `--url`, or else `TENURE_URL`."""
+def located(url: str | None, *, option: str = "--url") -> Reachable:
+    """Interpret the value of `option`, or else `TENURE_URL`."""
     try:
         location = values.location_of(url)
     except TenureError as error:
-        raise click.BadParameter(str(error), param_hint="--url") from None
+        raise click.BadParameter(str(error), param_hint=source_of(url, option)) from None
     if isinstance(location, MemoryUrl):
         why = "no command can reach memory://, which is inside one process: give a directory, members or PostgreSQL"
-        raise click.BadParameter(why, param_hint="--url")
+        raise click.BadParameter(why, param_hint=source_of(url, option))
     return location
 
 

@@ -150,3 +150,17 @@ def test_a_refusal_names_the_variable_that_is_at_fault(url, message):
     done = tenure("members", "list", TENURE_URL=url)
     assert done.exit_code == 2
     assert message in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("command", "url"),
+    [
+        ("backup saved", "tenur://127.0.0.1:1"),
+        ("backup saved", "memory://"),
+        ("backup saved", "tenure://127.0.0.1:1"),
+        ("keys list", "tenur://127.0.0.1:1"),
+    ],
+)
+def test_a_bad_url_is_blamed_on_what_gave_it(command, url):
+    assert "Invalid value for TENURE_URL: " in tenure(*command.split(), TENURE_URL=url).stderr
+    assert "Invalid value for --url: " in tenure(*command.split(), "--url", url, TENURE_URL=DATABASE).stderr
