@@ -48,7 +48,10 @@ def pytest_runtest_call():
     try:
         return (yield)
     except LOST_LEADER as error:
-        pytest.skip(f"the machine is too busy for the cluster to keep its leader: {error!r}")
+        pytest.skip(f"the cluster had no steady leader; if the machine is busy, try again later: {error!r}")
+
+
+pytest_runtest_setup = pytest_runtest_call  # the fixtures start the clusters
 
 
 @pytest.hookimpl(trylast=True)  # below the tables

@@ -153,6 +153,7 @@ def test_the_interval_of_a_ratio_narrows_with_the_rounds_and_ignores_a_stall():
 def test_a_microbenchmark_that_loses_its_leader_is_skipped_and_any_other_error_fails(tmp_path):
     shutil.copy(FOLDER / "conftest.py", tmp_path)
     cases = "from tenure import errors\ndef test_stall(): raise errors.OutcomeUnknown('')\n"
+    cases += "import pytest\n@pytest.fixture\ndef slow(): raise errors.Timeout('')\ndef test_start(slow): pass\n"
     (tmp_path / "test_it.py").write_text(cases + "def test_fault(): raise errors.Closed('')\n")
-    with pytest.raises(AssertionError, match="1 failed, 1 skipped"):
+    with pytest.raises(AssertionError, match="1 failed, 2 skipped"):
         run("-m", "pytest", "-p", "no:cacheprovider", cwd=tmp_path)
