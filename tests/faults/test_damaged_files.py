@@ -209,8 +209,9 @@ def test_with_fewer_than_three_voters_the_member_warns_and_starts(tmp_path, capl
         assert "damaged" not in caplog.text
 
 
+@pytest.mark.parametrize("keeps_mark", [True, False], ids=["mark", "no mark"])
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_snapshot_of_lost_entries_never_replaces_later_writes(tmp_path, kind):
+def test_a_snapshot_of_lost_entries_never_replaces_later_writes(tmp_path, kind, keeps_mark):
     """The log loses a whole term. The new entries then get the indexes of that term's snapshot."""
     with loaded(tmp_path, kind, size=1) as (cluster, load):
         cluster.stop(1)
@@ -220,6 +221,8 @@ def test_a_snapshot_of_lost_entries_never_replaces_later_writes(tmp_path, kind):
         lost_terms = [group.status().term for group in cluster.engines[1].groups]
         cluster.stop(1)
         damage.zero_from(tmp_path / "1", b"write-8-")
+        if not keeps_mark:
+            (tmp_path / "1" / "reached").unlink()
         cluster.start(1)
         load.count = 100
         load.write(4, 1)
@@ -235,8 +238,17 @@ def test_a_snapshot_of_lost_entries_never_replaces_later_writes(tmp_path, kind):
         assert load.found_on(1) == 12
 
 
-def test_a_backup_takes_no_snapshot_of_lost_entries(tmp_path):
+@pytest.mark.parametrize("losses", [1, 2])
+def test_a_backup_takes_no_snapshot_of_lost_entries(tmp_path, losses):
+    """The second loss takes the batch that has raised the term after the first."""
     with loaded(tmp_path, size=1) as (cluster, load):
+        if losses == 2:
+            load.write(50)
+            cluster.stop(1)
+            damage.zero_from(tmp_path / "1", b"write-9-")
+            cluster.start(1)
+            load.count = 9
+            load.write(3)
         load.snapshot()
         cluster.stop(1)
         damage.zero_from(tmp_path / "1", b"write-4-")

@@ -14,5 +14,5 @@ cdef struct BaseConfiguration:
 
 # A `MayLose` (_storage/wal_state.pxd), whose context is a BaseConfiguration.
 cdef bint has_few_voters(void* base, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil
-# Call when the log is open. A sole voter that has lost batches moves past the terms that they may have had. A StorageCode.
+# Call when the log is open. A sole voter moves past the terms that its log may have lost. A StorageCode.
 cdef int skip_lost_terms(Wal* wal, const BaseConfiguration* base) noexcept nogil

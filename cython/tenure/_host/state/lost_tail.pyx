@@ -7,7 +7,7 @@ The first group defines the membership of all. Its newest configuration counts, 
 in the part that is lost. Of a joint configuration, the incoming voters count.
 """
 
-from libc.stdint cimport uint64_t
+from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
@@ -16,7 +16,7 @@ from tenure._raft.conf_change cimport conf_change_decode
 from tenure._raft.membership_status cimport founding_decode
 from tenure._raft.types cimport OK, ConfChange, Configuration, Entry, is_change
 from tenure._storage.directory cimport Directory
-from tenure._storage.error cimport STORAGE_OK, StorageError
+from tenure._storage.error cimport StorageError
 from tenure._storage.snapshot_file cimport SnapshotName, SnapshotSource, snapshot_list, snapshot_open, snapshot_source_close
 from tenure._storage.wal cimport wal_add, wal_flush
 from tenure._storage.wal_state cimport RecoveredGroup, Wal
@@ -81,22 +81,36 @@ cdef bint has_few_voters(void* base, const Directory* directory, const Vec[Recov
     return newest_configuration(<BaseConfiguration*>base, directory, groups).voters_count < MIN_VOTERS_TO_REPLACE
 
 
+cdef bint is_sole_voter(const Wal* wal, const BaseConfiguration* base) noexcept nogil:
+    cdef Configuration configuration = newest_configuration(base, wal.directory, &wal.recovered)
+    return configuration.voters_count == 1 and configuration.voters[0] == wal.directory.member_id
+
+
+cdef uint64_t highest_snapshot_term(const Directory* directory, uint32_t group) noexcept nogil:
+    cdef Vec[SnapshotName] names
+    cdef StorageError error
+    cdef uint64_t term = 0
+    cdef size_t i
+    memset(&names, 0, sizeof(names))
+    snapshot_list(directory, group, &names, &error)     # loading the state reports a failure
+    for i in range(names.size):
+        term = max(term, names.data[i].term)
+    names.release()
+    return term
+
+
 cdef int skip_lost_terms(Wal* wal, const BaseConfiguration* base) noexcept nogil:
     # No other voter reminds a sole voter of the terms that it has lost. If it led in one of them again, its new entries
-    # would pass for the lost ones, and a later start would load a snapshot of those. Each election takes a batch.
-    cdef Configuration configuration
+    # would pass for the lost ones, which a snapshot or a learner may have. Each election takes a batch, so the mark bounds
+    # those terms. The names of the snapshots show them without a mark, too.
     cdef RecoveredGroup* group
-    cdef uint64_t lost = wal.lost_batches
+    cdef uint64_t term
     cdef size_t i
-    if lost == 0:
-        return STORAGE_OK
-    configuration = newest_configuration(base, wal.directory, &wal.recovered)
-    if configuration.voters_count != 1 or configuration.voters[0] != wal.directory.member_id:
-        return STORAGE_OK
     for i in range(wal.recovered.size):
         group = &wal.recovered.data[i]
-        if group.hard.term != 0:
-            group.hard.term += lost
+        term = max(group.hard.term + wal.lost_batches, highest_snapshot_term(wal.directory, group.group))
+        if 0 < group.hard.term < term and is_sole_voter(wal, base):
+            group.hard.term = term
             group.hard.vote = 0
             wal_add(wal, group.group, &group.hard, NULL, 0)     # the flush reports a failure
     return wal_flush(wal)
