@@ -209,6 +209,16 @@ def test_a_client_that_goes_on_after_an_unchecked_sign_in_is_the_user_that_it_na
         assert wait_until(lambda: (found := code(wire.call("ACL", "WHOAMI"))) not in passing and found) == user
 
 
+@pytest.mark.parametrize("command", ["SELECT 3", "MULTI"])
+def test_a_client_cannot_go_on_behind_a_select_or_multi_that_got_loading(impatient, command):
+    """Once its password is known, its writes would land in database 0, or run one by one."""
+    impatient.cut()
+    impatient.change(f"ACL SETUSER writer on >new {EVERYTHING}")
+    with impatient.wire() as wire:
+        assert codes(wire, f"AUTH writer new; {command}") == [b"LOADING", b"LOADING"]
+        assert wire.socket.recv(1) == b""
+
+
 def test_a_blocking_read_is_answered_although_its_client_has_shut_its_side_down(scene):
     scene.change("XADD events 1-0 n 1")
     scene.cut()

@@ -70,6 +70,9 @@ cdef Check after_failed_fence(ClientSide* s, Client* c, const Command* command) 
         # Clients do not repeat a subscription that has failed.
         if session and command.flags & FLAG_PUBSUB and (code == ERR_NO_LEADER or code == OUTCOME_GIVEN_UP):
             return await_fence(s, c, True)
+    elif session == SESSION_SELECT or session == SESSION_MULTI:
+        # A later fence may sign the client in. Its commands would then run in the wrong database, or one by one.
+        c.closing = True
     fail_transaction(c, command)
     enough = reply_code(&c.output, code) if c.authenticated else error(&c.output, LOADING)
     return CHECK_FAILED if enough else CHECK_NO_MEMORY
