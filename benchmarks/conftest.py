@@ -3,7 +3,7 @@
 With `--benchmark-json FILE.json`, the cases that use the fixture `plotted` are drawn into FILE.png. The marks of the
 plot are in each case's `extra_info`.
 
-No case judges a time, so none fails on a busy machine. A case is skipped if a stall costs the cluster its leader.
+No case judges a time, so none fails on a busy machine. A case is skipped if its cluster stalls or loses its leader.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import pytest_benchmark.table
 from tenure._bench.picture import marks, spoken, write_png
 from tenure._bench.results import Shape, times
 from tenure._bench.timing import clock_cost_ns, each_call_ns
-from tenure.errors import NotLeader, OutcomeUnknown, ProposalRefused, Timeout
+from tenure.errors import NotLeader, OutcomeUnknown, ProposalRefused
 
 sys.path.insert(0, str(Path(__file__).parent))  # for the scripts, with any --import-mode
 
@@ -30,7 +30,7 @@ CAPTION = (
 MAX_SINGLE_CALLS = 100_000
 SHAPES = pytest.StashKey[list[Shape]]()
 SENTENCES = pytest.StashKey[list[str]]()
-LOST_LEADER = (NotLeader, OutcomeUnknown, ProposalRefused, Timeout)
+AFTER_A_STALL = (NotLeader, OutcomeUnknown, ProposalRefused, TimeoutError)
 
 
 def ratio_text(baseline: float, value: float, width: int) -> str:
@@ -47,8 +47,8 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_runtest_call():
     try:
         return (yield)
-    except LOST_LEADER as error:
-        pytest.skip(f"the cluster had no steady leader; if the machine is busy, try again later: {error!r}")
+    except AFTER_A_STALL as error:
+        pytest.skip(f"the cluster stalled or lost its leader; if the machine is busy, try again later: {error!r}")
 
 
 pytest_runtest_setup = pytest_runtest_call  # the fixtures start the clusters

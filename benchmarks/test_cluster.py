@@ -19,7 +19,7 @@ from tenure._bench.processes import Remote, RemoteFailure, close_all
 from tenure._bench.skeleton import READ, WRITE
 from tenure.coordinator import Coordinator
 from tenure.engine._network.ports import reserved_ports
-from tenure.errors import NotLeader, TenureError, Timeout
+from tenure.errors import NotLeader, TenureError
 from tenure.testing import Cluster
 
 PAYLOAD = 64
@@ -72,7 +72,7 @@ def arrange(members, *, leads: bool) -> LiveMember:
                 with contextlib.suppress(RemoteFailure):
                     other.call("hand_over", 1)
         time.sleep(0.02)
-    raise Timeout(f"member 1 did not become {'the leader' if leads else 'a follower'} within {LIMIT_S} s")
+    raise TimeoutError(f"member 1 did not become {'the leader' if leads else 'a follower'} within {LIMIT_S} s")
 
 
 @pytest.fixture

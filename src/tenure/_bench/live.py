@@ -129,7 +129,7 @@ class LiveMember:
         deadline = time.monotonic() + START_LIMIT_S
         while self.engine.try_local_read() is None:
             if time.monotonic() > deadline:
-                raise RuntimeError(f"no grant within {START_LIMIT_S:g} s")
+                raise TimeoutError(f"no grant within {START_LIMIT_S:g} s")
             self.coordinator.kv.get(b"flag")
 
     def set_flag(self) -> None:

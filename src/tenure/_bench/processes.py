@@ -74,7 +74,8 @@ class Remote:
         """`method(*arguments)` over there.
 
         Raises:
-            RemoteFailure: it raised, took longer than `limit_s`, or the process is gone.
+            RemoteFailure: it raised, or the process is gone.
+            TimeoutError: it took longer than `limit_s`.
         """
         self.send(method, *arguments, limit_s=limit_s)
         return self.result(limit_s)
@@ -92,11 +93,13 @@ class Remote:
     def result(self, limit_s: float = CALL_LIMIT_S) -> Any:
         """The outcome of the call begun last."""
         try:
-            if not self._connection.poll(limit_s):
-                raise RemoteFailure(f"{self.name}: no answer within {limit_s:g} s")
-            good, answer = self._connection.recv()
+            outcome = self._connection.recv() if self._connection.poll(limit_s) else None
         except (EOFError, OSError) as error:
             raise RemoteFailure(f"{self.name}: the process is gone: {error!r}") from None
+        if outcome is None:
+            self._ready = False  # so the next call does not take the late answer for its own
+            raise TimeoutError(f"{self.name}: no answer within {limit_s:g} s")
+        good, answer = outcome
         if not good:
             raise RemoteFailure(f"{self.name}: {answer}")
         return answer

@@ -107,6 +107,19 @@ def test_a_remote_object_answers_fails_and_goes_on():
         remote.close()
 
 
+def test_a_late_answer_is_not_taken_for_the_next(tmp_path):
+    os.mkfifo(pipe := tmp_path / "pipe")
+    remote = Remote("thing", type(pipe), pipe)
+    try:
+        assert remote.call("exists")
+        with pytest.raises(TimeoutError, match="thing: no answer"):
+            remote.call("read_text", limit_s=0.01)
+        pipe.write_text("late")
+        assert remote.call("is_fifo") is True
+    finally:
+        remote.close()
+
+
 def test_a_factory_that_raises_is_reported():
     remote = Remote("thing", int, "no number")
     try:

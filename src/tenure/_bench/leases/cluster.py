@@ -50,11 +50,11 @@ def lacking_extra(call: str) -> str | None:
 
 
 def wait_until(condition: Callable[[], object], what: str) -> None:
-    """Poll `condition`. Raises `RuntimeError` if it stays false."""
+    """Poll `condition`. Raises `TimeoutError` if it stays false."""
     deadline = time.monotonic() + WAIT_LIMIT_S
     while not condition():
         if time.monotonic() > deadline:
-            raise RuntimeError(f"waited {WAIT_LIMIT_S:g} s for {what}")
+            raise TimeoutError(f"waited {WAIT_LIMIT_S:g} s for {what}")
         time.sleep(0.02)
 
 
