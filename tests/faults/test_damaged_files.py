@@ -238,6 +238,17 @@ def test_a_snapshot_of_lost_entries_never_replaces_later_writes(tmp_path, kind, 
         assert load.found_on(1) == 12
 
 
+def test_a_garbled_name_of_a_snapshot_raises_no_term(tmp_path):
+    with loaded(tmp_path, size=1) as (cluster, load):
+        term = cluster.engines[1].status().term
+        cluster.stop(1)
+        newest = max((tmp_path / "1").glob("snap-*"))
+        newest.rename(newest.with_name(newest.name[:-16] + "1" + newest.name[-15:]))
+        cluster.start(1)
+        assert load.found_on(1) == load.count
+        assert cluster.engines[1].status().term == term + 1
+
+
 @pytest.mark.parametrize("losses", [1, 2])
 def test_a_backup_takes_no_snapshot_of_lost_entries(tmp_path, losses):
     """The second loss takes the batch that has raised the term after the first."""

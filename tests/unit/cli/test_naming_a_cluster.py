@@ -158,7 +158,7 @@ def test_a_refusal_names_the_variable_that_is_at_fault(url, message):
         ("backup saved", "tenur://127.0.0.1:1"),
         ("backup saved", "memory://"),
         ("backup saved", "tenure://127.0.0.1:1"),
-        ("keys list", "tenur://127.0.0.1:1"),
+        ("keys", "tenur://127.0.0.1:1"),
     ],
 )
 def test_a_bad_url_is_blamed_on_what_gave_it(command, url):

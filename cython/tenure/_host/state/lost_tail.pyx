@@ -86,15 +86,19 @@ cdef bint is_sole_voter(const Wal* wal, const BaseConfiguration* base) noexcept 
     return configuration.voters_count == 1 and configuration.voters[0] == wal.directory.member_id
 
 
-cdef uint64_t highest_snapshot_term(const Directory* directory, uint32_t group) noexcept nogil:
+cdef uint64_t raised_by_snapshots(uint64_t term, const Directory* directory, uint32_t group) noexcept nogil:
+    """The highest of `term` and the terms of the group's snapshots. A file's name counts only if its header agrees."""
     cdef Vec[SnapshotName] names
+    cdef SnapshotSource* source
     cdef StorageError error
-    cdef uint64_t term = 0
     cdef size_t i
     memset(&names, 0, sizeof(names))
     snapshot_list(directory, group, &names, &error)     # loading the state reports a failure
     for i in range(names.size):
-        term = max(term, names.data[i].term)
+        source = snapshot_open(directory, group, &names.data[i], &error) if names.data[i].term > term else NULL
+        if source != NULL:
+            term = source.snapshot.term
+            snapshot_source_close(source)
     names.release()
     return term
 
@@ -102,13 +106,13 @@ cdef uint64_t highest_snapshot_term(const Directory* directory, uint32_t group) 
 cdef int skip_lost_terms(Wal* wal, const BaseConfiguration* base) noexcept nogil:
     # No other voter reminds a sole voter of the terms that it has lost. If it led in one of them again, its new entries
     # would pass for the lost ones, which a snapshot or a learner may have. Each election takes a batch, so the mark bounds
-    # those terms. The names of the snapshots show them without a mark, too.
+    # those terms. The snapshots show them without a mark, too.
     cdef RecoveredGroup* group
     cdef uint64_t term
     cdef size_t i
     for i in range(wal.recovered.size):
         group = &wal.recovered.data[i]
-        term = max(group.hard.term + wal.lost_batches, highest_snapshot_term(wal.directory, group.group))
+        term = raised_by_snapshots(group.hard.term + wal.lost_batches, wal.directory, group.group)
         if 0 < group.hard.term < term and is_sole_voter(wal, base):
             group.hard.term = term
             group.hard.vote = 0
