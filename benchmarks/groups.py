@@ -125,7 +125,11 @@ def busiest_host_s(hosts: list[Remote], count: int) -> float:
 
 def thread_times_ns(pid: int) -> dict[str, int]:
     """The processor time of each thread of a process."""
-    return {task.name: int((task / "schedstat").read_text().split()[0]) for task in Path(f"/proc/{pid}/task").iterdir()}
+    times = {}
+    for task in Path(f"/proc/{pid}/task").iterdir():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended meanwhile
+            times[task.name] = int((task / "schedstat").read_text().split()[0])
+    return times
 
 
 def busiest_thread_s(leader: Remote, command: str, count: int) -> float:
