@@ -127,8 +127,9 @@ def test_a_graceful_end_waits_for_a_machine_that_is_still_applying(one):
     machine.gate.clear()
     results = []
     writer = threading.Thread(target=lambda: results.append(engine.propose(b"a=1")))
+    before = engine.status().last_index
     writer.start()
-    wait_until(lambda: engine.status().last_index >= 2)
+    wait_until(lambda: engine.status().last_index > before)
     closer = threading.Thread(target=engine.close, kwargs={"timeout": HANG_S})
     closer.start()
     wait_until(lambda: engine.state is State.CLOSED)
@@ -153,8 +154,9 @@ def test_a_machine_that_hangs_does_not_hang_the_end(one):
             ends.append(end)
 
     writer = threading.Thread(target=write)
+    before = engine.status().last_index
     writer.start()
-    wait_until(lambda: engine.status().last_index >= 2)
+    wait_until(lambda: engine.status().last_index > before)
     engine.close(timeout=0.3)
     writer.join(HANG_S)
     assert len(ends) == 1
