@@ -48,6 +48,8 @@ def pytest_runtest_call():
     try:
         return (yield)
     except AFTER_A_STALL as error:
+        # A busy machine must not fail a user's run. This would hide a fault of elections too, so
+        # tests/integration/bench/test_scripts.py requires that every case passes.
         pytest.skip(f"the cluster stalled or lost its leader; if the machine is busy, try again later: {error!r}")
 
 
