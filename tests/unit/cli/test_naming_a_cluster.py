@@ -164,3 +164,10 @@ def test_a_refusal_names_the_variable_that_is_at_fault(url, message):
 def test_a_bad_url_is_blamed_on_what_gave_it(command, url):
     assert "Invalid value for TENURE_URL: " in tenure(*command.split(), TENURE_URL=url).stderr
     assert "Invalid value for --url: " in tenure(*command.split(), "--url", url, TENURE_URL=DATABASE).stderr
+
+
+@pytest.mark.parametrize(("url", "blamed"), [("a-directory", "TENURE_URL"), (None, "--url")])
+def test_the_variable_is_blamed_only_if_it_is_set(url, blamed):
+    done = CliRunner().invoke(app, ["postgresql", "upgrade"], env={"TENURE_URL": url})
+    assert done.exit_code == 2
+    assert f"Invalid value for {blamed}: " in done.stderr
