@@ -99,8 +99,7 @@ cdef int host_start(Host* host) noexcept nogil:
 cdef void host_stop(Host* host, bint at_once) noexcept nogil:
     cdef Submission* left
     cdef uint32_t running = 0
-    queue_close(&host.shared.submissions)
-    # release: pairs with the acquire in `loop_body`, which then sees the closed queue. A graceful stop (1) uses
+    # release: pairs with the acquire in `loop_body`, which then sees the time limit. A graceful stop (1) uses
     # compare-exchange, so that it cannot overwrite an earlier request to stop at once (2).
     if at_once:
         host.shared.stopping.store(2, memory_order_release)
@@ -108,6 +107,7 @@ cdef void host_stop(Host* host, bint at_once) noexcept nogil:
         host.shared.stopping.compare_exchange_strong(running, 1, memory_order_release)
     loop_wakeup_notify(&host.shared.wakeup)
     pthread_join(host.shared.thread, NULL)
+    queue_close(&host.shared.submissions)       # not earlier: the loop may wait for a Python state machine's reports
     end_helpers(host)
     # A producer may have reserved a slot of the queue and not filled it yet. So pop until every reserved slot was taken.
     while not queue_drained(&host.shared.submissions):

@@ -19,7 +19,8 @@ struct HostThreads {
     Queue applies;
     Wakeup applies_wakeup;
     pthread_t thread;
-    std::atomic<uint32_t> stopping, closed;
+    alignas(64) std::atomic<uint32_t> closed;     // has its own cache line, because every submission reads it
+    alignas(64) std::atomic<uint32_t> stopping;
     std::atomic<uint64_t> passes, late_passes, missed_ticks;
     std::atomic<int64_t> longest_pass_ns;
 };

@@ -46,7 +46,7 @@ cdef extern from "tenure/_host/host_state.hpp" namespace "tenure" nogil:
         Wakeup applies_wakeup
         pthread_t thread
         atomic[uint32_t] stopping       # the requested stop: 0 = none, 1 = graceful, 2 = at once
-        atomic[uint32_t] closed         # no more submissions are accepted
+        atomic[uint32_t] closed         # no more submissions are accepted, except a Python state machine's reports
         atomic[uint64_t] passes
         atomic[uint64_t] late_passes    # how many iterations of the loop took longer than `tick_ns`
         atomic[uint64_t] missed_ticks

@@ -29,7 +29,7 @@ from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.evaluation cimport Builds
 from tenure._core.posix cimport epoll_event, epoll_wait
-from tenure._core.queue cimport queue_drained, queue_size
+from tenure._core.queue cimport queue_size
 from tenure._core.wakeup cimport loop_wakeup_arm, loop_wakeup_disarm
 from tenure._host.apply cimport member_process, member_send_early
 from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls
@@ -433,7 +433,7 @@ cdef bint busy(Host* host) noexcept nogil:
     for i in range(host.replicas.size):
         if is_busy(&host.replicas.data[i]):
             return True
-    return not queue_drained(&host.shared.submissions)
+    return queue_size(&host.shared.submissions) != 0
 
 
 cdef void* loop_body(void* argument) noexcept nogil:

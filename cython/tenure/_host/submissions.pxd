@@ -9,6 +9,7 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.lease cimport LeaseWord
+from tenure._core.queue cimport PushResult
 from tenure._host.group.member cimport Applied
 from tenure._host.host_state cimport Host
 from tenure._host.machines.python_machine cimport Pieces
@@ -78,8 +79,13 @@ cdef struct Submission:
     TlsContext* clients_tls
 
 
-# Queues a submission, from any thread. Returns False if the queue is full or closed; the caller then keeps ownership.
+# Queues a submission, from any thread. Returns False if the queue is full or the host is closed; the caller then keeps
+# ownership.
 cdef bint host_submit(Host* host, Submission* submission) noexcept nogil
+# The same, but the caller wakes the loop.
+cdef bint host_enqueue(Host* host, Submission* submission) noexcept nogil
+# Queues a Python state machine's report. A closed host accepts it until the loop has ended, since accepted calls wait for it.
+cdef PushResult host_report(Host* host, Submission* submission) noexcept nogil
 cdef void submission_free(Submission* submission) noexcept nogil
 # Handles up to MAX_SUBMISSIONS queued submissions. Returns how many.
 cdef size_t take_submissions(Host* host) noexcept nogil

@@ -10,11 +10,12 @@ whether the caller has given up (`waiter.pyx`).
 from libc.stdint cimport int64_t, uint32_t
 from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
+from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.lease cimport lease_release
-from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
+from tenure._core.queue cimport PUSHED, PushResult, queue_pop_batch, queue_push
 from tenure._core.wakeup cimport loop_wakeup_notify
 from tenure._host.apply cimport member_applied
 from tenure._host.group.divergence cimport divergence_add
@@ -47,11 +48,23 @@ cdef enum:
     MAX_SUBMISSIONS = 1024      # the most submissions that one iteration of the host's loop handles
 
 
+cdef bint host_enqueue(Host* host, Submission* submission) noexcept nogil:
+    # relaxed: a submission that passes on a stale value is still answered, by the loop or by `host_stop`
+    return not host.shared.closed.load(memory_order_relaxed) and queue_push(&host.shared.submissions, submission) == PUSHED
+
+
 cdef bint host_submit(Host* host, Submission* submission) noexcept nogil:
-    if queue_push(&host.shared.submissions, submission) != PUSHED:
+    if not host_enqueue(host, submission):
         return False
     loop_wakeup_notify(&host.shared.wakeup)
     return True
+
+
+cdef PushResult host_report(Host* host, Submission* submission) noexcept nogil:
+    cdef PushResult result = queue_push(&host.shared.submissions, submission)
+    if result == PUSHED:
+        loop_wakeup_notify(&host.shared.wakeup)
+    return result
 
 
 cdef void submission_free(Submission* submission) noexcept nogil:

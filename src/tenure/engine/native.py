@@ -298,7 +298,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         def drained() -> bool:
             """Whether a leader has applied its whole log.
 
-            A stopping host accepts no more answers from a Python machine.
+            A stopping host waits only for its pending calls, but the snapshot of a close should cover every entry.
             """
             gauges = core.gauges()
             return (

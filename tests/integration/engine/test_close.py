@@ -10,6 +10,7 @@ import textwrap
 import threading
 import time
 import weakref
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -140,6 +141,37 @@ def test_a_graceful_end_waits_for_a_machine_that_is_still_applying(one):
     writer.join(HANG_S)
     assert len(results) == 1
     assert machine.values == {b"a": b"1"}
+
+
+def host_refuses_calls(engine):
+    """The engine refuses calls before its host does, so this passes by the engine."""
+    try:
+        engine._core.members(-1)
+    except errors.Closed:
+        return True
+    return False
+
+
+@pytest.mark.parametrize("role", ["sole voter", "leader", "follower"])
+def test_a_stopping_host_takes_the_answers_of_its_machine(clusters, role):
+    cluster = clusters(1 if role == "sole voter" else 3)
+    engine = cluster.following_engines()[0] if role == "follower" else cluster.leading_engine()
+    engine.propose(b"a=1")
+    engine._lifecycle.before_stop(lambda: True)  # as if the next write entered a leader's log just after this check
+    machine, before = cluster.machines[engine.member_id], engine.status().last_index
+    machine.gate.clear()
+    with ThreadPoolExecutor() as threads:
+        try:
+            write = threads.submit(engine.propose, b"a=2", timeout=3 * HANG_S)
+            wait_until(lambda: engine.status().commit_index > before)
+            close = threads.submit(engine.close, timeout=3 * HANG_S)
+            wait_until(lambda: host_refuses_calls(engine))
+            machine.gate.set()
+            assert write.result(HANG_S).value == b"1"
+            close.result(HANG_S)
+        finally:
+            engine.close(graceful=False)
+    assert machine.values == {b"a": b"2"}
 
 
 def test_a_machine_that_hangs_does_not_hang_the_end(one):

@@ -21,7 +21,6 @@ from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.lease cimport Lease, lease_retain
 from tenure._core.posix cimport getpid
-from tenure._core.queue cimport PUSHED, queue_push
 from tenure._core.wakeup cimport loop_wakeup_notify
 from tenure._host.group.member cimport OUTCOME_GIVEN_UP, MemberGauges
 from tenure._host.python.completions cimport CompletionInbox, SubmissionHandle, take_outcome
@@ -32,7 +31,8 @@ from tenure._host.state.waiter cimport (
     Waiter, inbox_retain, waiter_free, waiter_give_up, waiter_new, waiter_release, waiter_wait,
 )
 from tenure._host.submissions cimport (
-    SUBMIT_ADD_DEPENDENT, SUBMIT_DROP_DEPENDENT, SUBMIT_MEMBERS, SUBMIT_READ, Submission, host_submit, submission_free,
+    SUBMIT_ADD_DEPENDENT, SUBMIT_DROP_DEPENDENT, SUBMIT_MEMBERS, SUBMIT_READ, Submission, host_enqueue, host_submit,
+    submission_free,
 )
 from tenure._raft.types cimport OK
 
@@ -143,7 +143,7 @@ cdef class GroupCore:
         if inbox is not None:
             waiter.inbox = inbox_retain(inbox.inbox)
             waiter.tag = <void*>tag
-        if not (host_submit(self.host, s) if wakes else queue_push(&self.host.shared.submissions, s) == PUSHED):
+        if not (host_submit(self.host, s) if wakes else host_enqueue(self.host, s)):
             s.waiter = NULL
             submission_free(s)
             waiter_release(waiter)

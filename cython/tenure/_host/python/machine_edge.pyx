@@ -13,10 +13,10 @@ from cpython.bytes cimport PyBytes_AsString, PyBytes_FromStringAndSize, PyBytes_
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc
 from libc.string cimport memcpy, memset
-from libcpp.atomic cimport memory_order_acquire
 
 from tenure._core.blob cimport Blob, blob_new
 from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.queue cimport PUSH_CLOSED, PUSH_FULL, PushResult
 from tenure._core.wakeup cimport wakeup_wait
 from tenure._host.group.member cimport (
     BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, OUTCOME_OK, OUTCOME_REFUSED, Applied, ApplyBatch,
@@ -28,7 +28,7 @@ from tenure._host.state.gauges cimport gauge_get, gauge_set
 from tenure._host.state.member_state cimport OUTCOME_NO_ANSWER, MachineSettings
 from tenure._host.submissions cimport (
     AWAITS_CHECK, DUMP_AFTER_ROLLBACK, FROM_ENVIRONMENT, IS_SOUND, SUBMIT_APPLIED, SUBMIT_CHECKED, SUBMIT_DUMPED, SUBMIT_FAIL,
-    SUBMIT_HASHED, SUBMIT_RAISED, Submission, host_submit, submission_free,
+    SUBMIT_HASHED, SUBMIT_RAISED, Submission, host_report, submission_free,
 )
 from tenure._raft.log cimport log_term
 from tenure._raft.raft cimport raft_last_index
@@ -279,13 +279,13 @@ cdef class MachineEdge:
         return s
 
     cdef int submit(self, Submission* s) except -1:
-        while not host_submit(self.core.host, s):
-            # acquire: pairs with the store in `HostCore.close`, which precedes the closing of the queue
-            if self.core.host.shared.closed.load(memory_order_acquire):
-                submission_free(s)
-                return 0
+        cdef PushResult result = host_report(self.core.host, s)
+        while result == PUSH_FULL:
             with nogil:
                 wakeup_wait(&self.core.host.shared.applies_wakeup, clock_monotonic_ns() + 1000000)
+            result = host_report(self.core.host, s)
+        if result == PUSH_CLOSED:
+            submission_free(s)
         return 0
 
     def applied(self, uint64_t index, list results not None) -> None:
