@@ -110,6 +110,14 @@ def loaded(tmp_path, kind="store", size=3):
         yield cluster, load
 
 
+def restart_from_backup(cluster, tmp_path):
+    with (tmp_path / "backup").open("wb") as file:
+        backup.Backup(cluster.engines[1], HANG_S).write(file)
+    cluster.stop(1)
+    backup.restore(tmp_path / "backup", tmp_path / "restored", cluster=None, member_id=1, voters=[1])
+    cluster.start(1, directory=tmp_path / "restored")
+
+
 def flip_all(directory, pattern):
     paths = list(directory.glob(pattern))
     assert paths
@@ -265,12 +273,36 @@ def test_a_backup_takes_no_snapshot_of_lost_entries(tmp_path, losses):
         damage.zero_from(tmp_path / "1", b"write-4-")
         cluster.start(1)
         cluster.stores[1]["later"] = b"1"
-        with (tmp_path / "backup").open("wb") as file:
-            backup.Backup(cluster.engines[1], HANG_S).write(file)
-        cluster.stop(1)
-        backup.restore(tmp_path / "backup", tmp_path / "restored", cluster=None, member_id=1, voters=[1])
-        cluster.start(1, directory=tmp_path / "restored")
+        restart_from_backup(cluster, tmp_path)
         assert cluster.stores[1].get("later") == b"1"
+
+
+@pytest.mark.parametrize("has_same_index", [False, True], ids=["lower index", "same index"])
+def test_a_snapshot_of_lost_entries_does_not_stand_in_for_a_deleted_one(tmp_path, has_same_index):
+    with loaded(tmp_path, size=1) as (cluster, load):
+        load.write(20)
+        lost_index = cluster.engines[1].take_snapshot()
+        cluster.stop(1)
+        damage.zero_from(tmp_path / "1", b"write-8-")
+        engine = cluster.start(1)
+        cluster.stores[1]["later"] = b"1"
+        while has_same_index and engine.applied_index < lost_index:
+            load.write(1)
+        index = engine.take_snapshot()
+        (tmp_path / "1" / backup.snapshot_name(0, index, engine.status().term)).unlink()
+        restart_from_backup(cluster, tmp_path)
+        assert cluster.stores[1].get_many(["later", text_of(9)]) == [b"1", None]
+
+
+@pytest.mark.parametrize("garbled", ["index", "term"])
+def test_a_backup_passes_over_a_snapshot_with_a_garbled_name(tmp_path, garbled):
+    with loaded(tmp_path, size=1) as (cluster, load):
+        name = {"index": cluster.engines[1].take_snapshot(), "term": cluster.engines[1].status().term}
+        path = tmp_path / "1" / backup.snapshot_name(0, **name)
+        name[garbled] += 1 << 40
+        path.rename(path.with_name(backup.snapshot_name(0, **name)))
+        restart_from_backup(cluster, tmp_path)
+        assert load.found_on(1) == load.count
 
 
 @pytest.mark.parametrize("kind", ["store", "class"])
@@ -421,11 +453,7 @@ def test_a_backup_replaces_a_damaged_snapshot(tmp_path, kind, is_gone):
             newest.unlink()
         else:
             flip_all(newest.parent, newest.name)
-        with (tmp_path / "backup").open("wb") as file:
-            backup.Backup(cluster.engines[1], HANG_S).write(file)
-        cluster.stop(1)
-        backup.restore(tmp_path / "backup", tmp_path / "restored", cluster=None, member_id=1, voters=[1])
-        cluster.start(1, directory=tmp_path / "restored")
+        restart_from_backup(cluster, tmp_path)
         assert load.found_on(1) == load.count
 
 

@@ -104,6 +104,8 @@ class Backup:
         self._taken = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
         self._folder = SnapshotFolder(engine.directory, cluster_uuid(engine.cluster).bytes)
         self._groups = engine.groups if store is None else (engine,)
+        # After the fence, each group has applied an entry of this term or of a later one.
+        self._min_terms = [one.status().term for one in self._groups]
         if store is None:
             for group in engine.groups:
                 group.linearizable_read(timeout=timeout_s)
@@ -143,22 +145,25 @@ class Backup:
             member._replace_snapshot(member.take_snapshot(timeout=SNAPSHOT_S), timeout=SNAPSHOT_S)
             return self._open_newest(group)
 
-    def _newest(self, group: int) -> tuple[int, int]:
-        """An older snapshot than the one that was taken would lack acknowledged writes."""
-        # The term counts first: if the log once lost its end, a snapshot of the lost entries may have a higher index.
-        newest = max(self._folder.list(group), key=lambda one: (one[1], one[0]), default=(0, 0))
-        if newest[0] < self._indexes[group]:
+    def _newest_index(self, group: int) -> int:
+        """Ask the member for its newest snapshot. An older one than the one that was taken would lack writes."""
+        return max(self._groups[group].status().counters["snapshot_index"], self._indexes[group])
+
+    def _term_at(self, group: int, index: int) -> int:
+        """Find the snapshot's term. If the log once lost its end, a snapshot of lost entries may have that index."""
+        possible = range(self._min_terms[group], self._groups[group].status().term + 1)
+        terms = [term for at, term in self._folder.list(group) if at == index and term in possible]
+        if not terms:
             directory = self._engine.directory
-            raise StorageError(
-                f"the snapshot at index {self._indexes[group]} is missing in {directory}", path=directory
-            )
-        return newest
+            raise StorageError(f"the snapshot at index {index} is missing in {directory}", path=directory)
+        return max(terms)
 
     def _open_newest(self, group: int) -> tuple[IO[bytes], int, int]:
         """The group's newest snapshot, verified. Once it is open, the member may delete it."""
         while True:
-            index, term = newest = self._newest(group)
+            index = self._newest_index(group)
             try:
+                term = self._term_at(group, index)
                 with contextlib.ExitStack() as stack:
                     path = Path(self._engine.directory, snapshot_name(group, index, term))
                     file = stack.enter_context(path.open("rb"))
@@ -166,7 +171,7 @@ class Backup:
                     stack.pop_all()
                     return file, index, term
             except (OSError, StorageError):
-                if self._newest(group) == newest:
+                if self._newest_index(group) == index:
                     raise
 
 

@@ -6,7 +6,6 @@ import json
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 from click.testing import CliRunner
 from tests.harness.local_cluster import LocalCluster
@@ -17,6 +16,7 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure import admin
+from tenure._dev import file_faults
 from tenure._store.machine import KeyValueMachine
 from tenure.admin.wire import HttpRefusal
 from tenure.cli.app import app
@@ -153,9 +153,11 @@ def test_a_failed_backup_leaves_the_previous_one(tmp_path):
         previous = file.read_bytes()
         assert "--replace" in run(*command, code=1)
         assert "token" in run(*command, "--replace", token=None, code=1)
-        # The member's own files are checked: this one would be its newest snapshot.
-        Path(single.leader.engine.directory, f"snap-{0:08x}-{10**9:016x}-{1:016x}").write_bytes(b"damaged")
-        assert "see the member's log" in run(*command, "--replace", code=1)
+        file_faults.configure("fail_read=1+:EIO")  # the member checks its snapshot after its response has begun
+        try:
+            assert "see the member's log" in run(*command, "--replace", code=1)
+        finally:
+            file_faults.clear()
     assert (list(tmp_path.iterdir()), file.read_bytes()) == ([file], previous)
 
 
