@@ -117,7 +117,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             member_id: this member's id, above 0; the directory belongs to it for good.
             members: "host:port" where others reach every member, by id, this one included. A name is looked up whenever
                 it is dialled, and need not exist yet. A member that comes back elsewhere is found again.
-            learners: those of `members` that have no vote.
+            learners: those of `members` that have no vote. With `bootstrap`, the learners that the group began with.
             bootstrap: the voters that the group began with, by default `members` without `learners`. A member that
                 joins a running group is not one of them. Ignored once the directory has been used.
             config: the settings; equal on all members, except for machine-specific ones.

@@ -139,6 +139,23 @@ def test_a_learner_stays_a_learner_until_it_is_promoted(hosts):
     assert hosts.command("members", "remove", "4")["learners"] == []
 
 
+def test_hosts_join_and_restart_after_a_founding_learner_was_removed(tmp_path):
+    hosts = Hosts(tmp_path)
+    hosts.file.write_text(hosts.file.read_text().replace("[members.3]", "[members.3]\nlearner = true"))
+    with hosts:
+        hosts.join(4)
+        assert hosts.command("members", "list")["learners"] == [3]
+        hosts.stop(3)
+        hosts.command("members", "remove", "3")
+        hosts.stop(4)
+        hosts.start(4)
+        hosts.join(5)
+        made = hosts.command("members", "list")
+        assert (made["voters"], made["learners"]) == ([1, 2, 4, 5], [])
+        write(hosts, 100)
+        hosts.converge()
+
+
 def test_a_member_that_joined_restarts_without_a_new_invitation(hosts_with_elections):
     hosts = hosts_with_elections
     hosts.join(4)

@@ -56,7 +56,10 @@ def checked_placement(
     check_member_id("member_id", member_id)
     if member_id not in addresses:
         raise refuse("members", f"this member, {member_id}, is not among them")
-    if not set(learners) < set(addresses):
+    if bootstrap is not None:  # the founders may have been removed since
+        for id in set(learners) - set(addresses):
+            check_member_id("learners", id)
+    elif not set(learners) < set(addresses):
         raise refuse("learners", "must be some, but not all, of the members")
     began = sorted(set(addresses) - set(learners)) if bootstrap is None else sorted(set(bootstrap))
     if not began or set(began) & set(learners) or not set(map(partial(check_member_id, "bootstrap"), began)):
