@@ -63,6 +63,7 @@ class Remote:
         self._process.start()
         theirs.close()
         self._ready = False
+        self._is_answer_late = False
 
     @property
     def pid(self) -> int:
@@ -85,6 +86,9 @@ class Remote:
         if not self._ready:
             self.result(limit_s)
             self._ready = True
+        elif self._is_answer_late:
+            with contextlib.suppress(RemoteFailure):  # its caller has already got a TimeoutError
+                self.result(limit_s)
         try:
             self._connection.send((method, arguments))
         except OSError as error:
@@ -96,8 +100,8 @@ class Remote:
             outcome = self._connection.recv() if self._connection.poll(limit_s) else None
         except (EOFError, OSError) as error:
             raise RemoteFailure(f"{self.name}: the process is gone: {error!r}") from None
+        self._is_answer_late = outcome is None
         if outcome is None:
-            self._ready = False  # so the next call does not take the late answer for its own
             raise TimeoutError(f"{self.name}: no answer within {limit_s:g} s")
         good, answer = outcome
         if not good:

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from click.testing import CliRunner
@@ -202,6 +203,14 @@ def test_a_wrong_reply_is_an_error_and_not_a_timing():
         far.sendall(b"-ERR no leader\r\n")
         with pytest.raises(RuntimeError, match="no leader"):
             clients.ask(near, clients.prepared_get(0))
+
+
+def test_a_member_without_a_majority_times_out_for_every_client(tmp_path):
+    """That makes `pytest benchmarks` skip the case."""
+    with cluster.Cluster(tmp_path, "read_index") as members, ThreadPoolExecutor() as threads:
+        members.cut_off_leader()
+        calls = [threads.submit(clients.once, one) for one in (members.write, *members.exchanges.values())]
+        assert [type(call.exception()) for call in calls] == [TimeoutError] * 4
 
 
 def test_the_relay_keeps_bytes_back_during_a_cut_and_then_delivers_them_in_order():

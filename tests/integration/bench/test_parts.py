@@ -107,15 +107,17 @@ def test_a_remote_object_answers_fails_and_goes_on():
         remote.close()
 
 
-def test_a_late_answer_is_not_taken_for_the_next(tmp_path):
+@pytest.mark.parametrize("late", [b"late", b"\xff"], ids=["result", "exception"])
+def test_a_late_answer_is_not_taken_for_the_next(tmp_path, late):
     os.mkfifo(pipe := tmp_path / "pipe")
     remote = Remote("thing", type(pipe), pipe)
     try:
         assert remote.call("exists")
         with pytest.raises(TimeoutError, match="thing: no answer"):
-            remote.call("read_text", limit_s=0.01)
-        pipe.write_text("late")
+            remote.call("read_text", "ascii", limit_s=0.01)
+        pipe.write_bytes(late)
         assert remote.call("is_fifo") is True
+        assert remote.call("is_dir") is False
     finally:
         remote.close()
 

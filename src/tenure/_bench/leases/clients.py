@@ -35,6 +35,8 @@ KEY, VALUE = b"flag", b"v" * 64
 SCRIPT = b"if redis.call('EXISTS', KEYS[1]) == 1 then return redis.call('GET', KEYS[1]) end"
 TABLE, ITEM_KEY = "flags", {"name": {"S": KEY.decode()}}
 HTTP_OK = b"HTTP/1.1 200"
+# How the replies begin when the member has waited in vain for a leader or a majority. 500 is DynamoDB's UNKNOWN.
+AFTER_A_STALL = (b"-CLUSTERDOWN", b"-TRYAGAIN", b"-UNKNOWN", b"-LOADING", b"HTTP/1.1 500", b"HTTP/1.1 503")
 REPLY_LIMIT_S = 20.0
 
 
@@ -54,7 +56,8 @@ def ask(connection: socket.socket, exchange: Exchange) -> None:
         chunk = connection.recv(4096)
         reply += chunk
         if not chunk or not exchange.beginning.startswith(reply[: len(exchange.beginning)]):
-            raise RuntimeError(f"the member answered {reply!r} to {exchange.request!r}")
+            error = TimeoutError if reply.startswith(AFTER_A_STALL) else RuntimeError
+            raise error(f"the member answered {reply!r} to {exchange.request!r}")
 
 
 @contextlib.contextmanager
