@@ -53,7 +53,7 @@ FILE_COLUMNS = 140  # a file has no width: the whole table
     type=Directory(Path.is_dir, exists=True, path_type=Path),
     help="Where the members keep their data, and so the disk to measure. [default: temporary files]",
 )
-@click.option("--short", is_flag=True, help="Run for a few seconds only. The results are not reliable.")
+@click.option("--short", is_flag=True, help="Take only a few samples. The results are not reliable.")
 @click.option(
     "--busy-poll",
     type=click.IntRange(1, 1000),
