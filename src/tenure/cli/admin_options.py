@@ -89,7 +89,7 @@ def admin_options(command: Decorated, *, needs_address: bool = True) -> Decorate
 
 def source_of(url: str | None, option: str = "--url") -> str:
     """Return what a refusal of a URL blames: the variable if it has given the URL, and otherwise the option."""
-    return "TENURE_URL" if url is None and "TENURE_URL" in os.environ else option
+    return "TENURE_URL" if url is None else option
 
 
 def console_for_tables() -> Console:

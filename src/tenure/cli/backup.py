@@ -5,7 +5,6 @@ Exit codes: 0 done, 1 failed, 2 the command line is invalid.
 
 from __future__ import annotations
 
-import os
 import signal
 from functools import partial
 from pathlib import Path
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from tenure._configuration import values
+from tenure._configuration.variables import variable
 from tenure.cli.admin_options import admin_options, ask, echo_json, source_of
 from tenure.cli.cluster_options import endpoints_of
 from tenure.cli.directory_type import Directory
@@ -58,7 +58,7 @@ def backup(
     """Save all data of a store to FILE. It contains every write that was acknowledged before the command."""
     from tenure.admin.backup import save_backup
 
-    if url is None and not addresses and "TENURE_URL" not in os.environ:
+    if url is None and not addresses and variable("url") is None:
         raise click.UsageError("Give either --admin or --url, or set TENURE_URL.")
     location = None if url is None and addresses else located(url)
     if isinstance(location, values.Directory | PostgresqlUrl):

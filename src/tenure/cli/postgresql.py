@@ -6,6 +6,7 @@ import sys
 
 import click
 
+from tenure._configuration.variables import variable
 from tenure.cli.admin_options import EXIT_REFUSED, ask, echo_json, source_of
 from tenure.cli.store_options import database, located
 from tenure.engine._network.urls import PostgresqlUrl
@@ -15,6 +16,8 @@ __all__ = ["database_url", "postgresql", "show_status"]
 
 def database_url(url: str | None) -> PostgresqlUrl:
     """Interpret `--url`, or else `TENURE_URL`."""
+    if url is None and variable("url") is None:
+        raise click.UsageError("Give a postgresql:// URL with --url or TENURE_URL.")
     if not isinstance(location := located(url), PostgresqlUrl):
         raise click.BadParameter("it must begin with postgresql://", param_hint=source_of(url))
     return location

@@ -166,8 +166,16 @@ def test_a_bad_url_is_blamed_on_what_gave_it(command, url):
     assert "Invalid value for --url: " in tenure(*command.split(), "--url", url, TENURE_URL=DATABASE).stderr
 
 
-@pytest.mark.parametrize(("url", "blamed"), [("a-directory", "TENURE_URL"), (None, "--url")])
-def test_the_variable_is_blamed_only_if_it_is_set(url, blamed):
-    done = CliRunner().invoke(app, ["postgresql", "upgrade"], env={"TENURE_URL": url})
+def test_the_variable_is_blamed_if_it_names_no_database():
+    done = CliRunner().invoke(app, ["postgresql", "upgrade"], env={"TENURE_URL": "a-directory"})
     assert done.exit_code == 2
-    assert f"Invalid value for {blamed}: " in done.stderr
+    assert "Invalid value for TENURE_URL: " in done.stderr
+
+
+@pytest.mark.parametrize("url", [None, ""])
+@pytest.mark.parametrize("command", ["postgresql upgrade", "backup saved", "keys"])
+def test_a_missing_url_is_asked_for(command, url):
+    done = CliRunner().invoke(app, command.split(), env={"TENURE_URL": url})
+    assert done.exit_code == 2
+    assert "Error: Give " in done.stderr
+    assert "TENURE_URL" in done.stderr
