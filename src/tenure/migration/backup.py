@@ -111,6 +111,7 @@ class Backup:
                 group.linearizable_read(timeout=timeout_s)
         self._unfinished_import = self._has_unfinished_import()
         self._indexes = [one.take_snapshot(timeout=SNAPSHOT_S) for one in self._groups]
+        self._max_terms = [one.status().term for one in self._groups]
 
     def _has_unfinished_import(self) -> bool:
         """The read of a store is also its fence."""
@@ -137,31 +138,27 @@ class Backup:
             add_manifest(archive, manifest)
 
     def _open_intact(self, group: int) -> tuple[IO[bytes], int, int]:
-        """As `_open_newest`. But if the file is damaged or gone, the member first writes another from its memory."""
+        """As `_open_snapshot`. But if the file is damaged or gone, the member first writes another from its memory."""
         try:
-            return self._open_newest(group)
+            return self._open_snapshot(group)
         except (OSError, StorageError):
             member = self._groups[group]
             member._replace_snapshot(member.take_snapshot(timeout=SNAPSHOT_S), timeout=SNAPSHOT_S)
-            return self._open_newest(group)
-
-    def _newest_index(self, group: int) -> int:
-        """Ask the member for its newest snapshot. An older one than the one that was taken would lack writes."""
-        return max(self._groups[group].status().counters["snapshot_index"], self._indexes[group])
+            return self._open_snapshot(group)
 
     def _term_at(self, group: int, index: int) -> int:
         """Find the snapshot's term. If the log once lost its end, a snapshot of lost entries may have that index."""
-        possible = range(self._min_terms[group], self._groups[group].status().term + 1)
+        possible = range(self._min_terms[group], self._max_terms[group] + 1)
         terms = [term for at, term in self._folder.list(group) if at == index and term in possible]
         if not terms:
             directory = self._engine.directory
             raise StorageError(f"the snapshot at index {index} is missing in {directory}", path=directory)
         return max(terms)
 
-    def _open_newest(self, group: int) -> tuple[IO[bytes], int, int]:
-        """The group's newest snapshot, verified. Once it is open, the member may delete it."""
+    def _open_snapshot(self, group: int) -> tuple[IO[bytes], int, int]:
+        """The snapshot that was taken, or else a newer one, verified. Once it is open, the member may delete it."""
         while True:
-            index = self._newest_index(group)
+            index = self._indexes[group]
             try:
                 term = self._term_at(group, index)
                 with contextlib.ExitStack() as stack:
@@ -171,8 +168,10 @@ class Backup:
                     stack.pop_all()
                     return file, index, term
             except (OSError, StorageError):
-                if self._newest_index(group) == index:
+                status = self._groups[group].status()
+                if status.counters["snapshot_index"] <= index:
                     raise
+                self._indexes[group], self._max_terms[group] = status.counters["snapshot_index"], status.term
 
 
 # -------------------------------------------------------------------------------------------------------------- reading

@@ -7,6 +7,7 @@ import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from click.testing import CliRunner
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
@@ -159,6 +160,24 @@ def test_a_failed_backup_leaves_the_previous_one(tmp_path):
         finally:
             file_faults.clear()
     assert (list(tmp_path.iterdir()), file.read_bytes()) == ([file], previous)
+
+
+@pytest.mark.parametrize("meanwhile", ["close", "newer snapshots"])
+def test_a_backup_is_written_whatever_follows_its_snapshot(tmp_path, meanwhile):
+    with LocalCluster(1) as single, (tmp_path / "backup").open("wb") as file:
+        store = single.leader
+        store["key"] = b"value"
+        backup = Backup(store.engine, HANG_S)
+        if meanwhile == "close":
+            store.close()
+        else:
+            for _ in range(3):  # the member keeps two
+                store["later"] = b"1"
+                store.engine.take_snapshot()
+        backup.write(file)
+    run("restore", tmp_path / "backup", tmp_path / "restored")
+    with tenure.open(tmp_path / "restored", cluster="test") as restored:
+        assert restored["key"] == b"value"
 
 
 def test_a_backup_that_is_terminated_leaves_no_file(tmp_path):
