@@ -4,7 +4,7 @@
 them: strings with their expiry, every type of Redis with stream groups, scripts, functions and users, a table of
 DynamoDB with indexes, several groups on a host, and the log of a state machine in Python. A sample is never replaced.
 Later samples have other contents: see `test_recorded_services.py`, `test_recorded_caches.py`,
-`test_recorded_permits.py`, `test_recorded_classes.py` and `test_recorded_deployments.py`.
+`test_recorded_permits.py`, `test_recorded_classes.py`, `test_recorded_deployments.py` and `test_recorded_checks.py`.
 """
 
 from __future__ import annotations
