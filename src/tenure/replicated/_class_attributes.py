@@ -186,18 +186,18 @@ class ClassAttributes:
     def _note_state(self, key: Key) -> None:
         if key not in self._named_as_state:
             self._named_as_state.add(key)
-            self._advise_local(
-                key, "is state now: rollbacks and restarts restore it, and deployments no longer change it"
-            )
+            what = "is state now: rollbacks and restarts restore it, and deployments no longer change it"
+            self._advise_local(key, what, ". If commands do change it, you need to do nothing")
 
-    def _advise_local(self, key: Key, what: str) -> None:
+    def _advise_local(self, key: Key, what: str, otherwise: str = "") -> None:
         logger.warning(
-            'member %d: the class attribute %s.%s %s. If no command changes it, make it local: @local("%s")',
+            'member %d: the class attribute %s.%s %s. If no command changes it, make it local: @local("%s")%s',
             self._member_id,
             key[0].__qualname__,
             key[1],
             what,
             key[1],
+            otherwise,
             extra={"event": "class_attribute", "member": self._member_id},
         )
 

@@ -72,3 +72,50 @@ def test_a_replay_that_takes_an_exception_for_the_answer_is_reported_and_stays_h
         with urllib.request.urlopen(f"http://{admin}/health", timeout=HANG_S) as response:
             notices = json.load(response).get("notices", [])
     assert ["Bank.deposit at index" in one["message"] for one in notices] == [True] * (most == "500")
+
+
+STRICTER = ("> POLICY.most", "> 500")
+
+
+def killed_after_deposits(cls, directory):
+    member = Replicated(cls, directory, config=STABLE)
+    for _ in range(3):
+        member.call(cls.deposit, 1000)
+    member.close(graceful=False)
+
+
+def balance_and_codes(cls, directory):
+    with Replicated(cls, directory, config=STABLE) as member:
+        return member.read(lambda bank: bank.balance), codes(member)
+
+
+def test_undoing_a_bad_deployment_restores_the_state(deploy, tmp_path, caplog):
+    killed_after_deposits(deploy(PROGRAM).Bank, tmp_path)
+    for _ in range(2):
+        caplog.clear()
+        assert balance_and_codes(deploy(PROGRAM, STRICTER).Bank, tmp_path) == (0, ["answers_differ"])
+        assert "closes without a snapshot (this code has answered earlier calls differently" in caplog.text
+    assert balance_and_codes(deploy(PROGRAM).Bank, tmp_path) == (3000, [])
+
+
+def test_a_snapshot_accepts_the_state_of_the_new_code(deploy, tmp_path):
+    killed_after_deposits(deploy(PROGRAM).Bank, tmp_path)
+    cls = deploy(PROGRAM, STRICTER).Bank
+    with Replicated(cls, tmp_path, config=STABLE) as member:
+        member.read(lambda bank: bank.balance)
+        member.engine.take_snapshot()
+    assert balance_and_codes(cls, tmp_path) == (0, [])
+
+
+def test_a_close_takes_a_snapshot_after_other_code_has_answered_alike(deploy, tmp_path):
+    killed_after_deposits(deploy(PROGRAM).Bank, tmp_path)
+    assert balance_and_codes(deploy(PROGRAM, ("> POLICY.most", "> 6000")).Bank, tmp_path) == (3000, [])
+    assert list(tmp_path.glob("closed-*"))
+
+
+def test_a_close_keeps_the_random_results_of_unchanged_code(deploy, tmp_path):
+    drawing = ("self.balance += amount", "self.balance = __import__('uuid').uuid4().hex; return self.balance")
+    killed_after_deposits(cls := deploy(PROGRAM, drawing).Bank, tmp_path)
+    replayed, noticed = balance_and_codes(cls, tmp_path)
+    assert noticed == ["answers_differ"]
+    assert balance_and_codes(cls, tmp_path)[0] == replayed

@@ -134,7 +134,7 @@ def written(monkeypatch):
     libraries = {name: pytest.importorskip(name) for name in ("attrs", "pydantic")}
 
     def version(head, *lines):
-        namespace = {"__name__": __name__, "dataclasses": dataclasses, **libraries}
+        namespace = {"__name__": __name__, "dataclasses": dataclasses, "Usage": Usage, **libraries}
         exec(compile("\n    ".join([head, *lines]), "item", "exec", dont_inherit=True), namespace)
         monkeypatch.setattr(sys.modules[__name__], "Item", namespace["Item"], raising=False)
         return namespace["Item"]
@@ -155,6 +155,33 @@ def test_an_old_object_equals_a_new_one(written, library, write):
     assert hat.tags is not coat.tags
     if "BaseModel" in head:
         assert (hat.model_dump_json(), hat.model_fields_set) == (new[0].model_dump_json(), {"name", "cents"})
+
+
+class Usage:
+    """It is mutable, and has a hash."""
+
+
+@WRITERS
+@pytest.mark.parametrize(
+    ("library", "name", "default", "is_shared"),
+    [
+        ("model", "_usage", "Usage()", False),
+        ("model", "_usage", "pydantic.PrivateAttr(Usage())", False),
+        ("model", "usage", "([],)", False),
+        ("model", "usage", "Usage()", True),
+        ("dataclass of pydantic", "usage", "([],)", False),
+        ("dataclass of pydantic", "usage", "Usage()", True),
+        ("dataclass", "usage", "([],)", True),
+        ("attrs", "usage", "([],)", True),
+    ],
+)
+def test_old_objects_share_a_default_only_if_new_ones_do(written, write, library, name, default, is_shared):
+    head, _ = LIBRARIES[library]
+    former = written(head, "name: str")
+    data = write([former(name="hat"), former(name="coat")])
+    later = written(head, "name: str", f"{name}: object = {default}")
+    for hat, coat in ([later(name="hat"), later(name="coat")], loads(data)):
+        assert (getattr(hat, name) is getattr(coat, name)) is is_shared
 
 
 @WRITERS
