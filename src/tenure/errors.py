@@ -268,8 +268,8 @@ class AlreadyMember(InvalidArgument):
 class OtherGroup(Refused):
     """The host to be added has data of its own group. Nothing was changed.
 
-    Start that host with an empty directory. If it joined as it is, it would lose its data. `id` and `address` name
-    the host.
+    Start that host with an empty directory, and with all members in its settings or `--join`. If it joined as it is,
+    it would lose its data. `id` and `address` name the host.
     """
 
     code = "other_group"
@@ -372,8 +372,8 @@ class MemberFailed(Refused):
 class BegunAnew(MemberFailed):
     """This member lost its directory and founded a new group, although its old group still exists.
 
-    Start the member with an empty directory to rejoin the old group. Writes since it lost its directory are in its
-    current directory only, so keep a copy.
+    To rejoin the old group, start the member with an empty directory, and with all members in its settings or
+    `--join`. Writes since it lost its directory are in its current directory only, so keep a copy.
     """
 
     code = "begun_anew"
@@ -448,8 +448,9 @@ class StorageError(TenureError):
 class CorruptLog(StorageError):
     """The log or a snapshot is damaged, or another state machine wrote it. Nothing was changed.
 
-    After damage, check the disk. If the other members have a leader, start this one with an empty directory.
-    Otherwise keep the directory, and use `tenure recover`. `path` and `offset` name the place.
+    After damage, check the disk. If the other members have a leader, start this one with an empty directory, and with
+    all members in its settings or `--join`. Otherwise keep the directory, and use `tenure recover`. `path` and `offset`
+    name the place.
     """
 
     code = "corrupt_log"

@@ -31,6 +31,7 @@ from tenure.migration import backup
 from tenure.replicated import command
 
 CONFIG = SHORT_PROMISES
+UNDERSTOOD = "--yes-i-understand-that-writes-may-be-lost"
 # The other groups are elected by their timeouts.
 QUICK_ELECTIONS = dataclasses.replace(CONFIG, election_timeout_s=1.0)
 
@@ -155,7 +156,7 @@ def test_a_damaged_member_is_refused_and_returns_with_an_empty_directory(tmp_pat
             shutil.copytree(intact, directory)
             harm(directory, text_of(load.count - 1).encode())
             before = damage.fingerprint(directory, but={"lock", "identity", "reached"})
-            with pytest.raises(errors.StorageError, match=r"have a leader.* empty directory.*`tenure recover`"):
+            with pytest.raises(errors.StorageError, match=r"leader.* empty directory.*--join.*`tenure recover`"):
                 cluster.start(2)
             assert damage.fingerprint(directory, but={"lock", "identity", "reached"}) == before, name
             shutil.rmtree(directory)
@@ -209,6 +210,7 @@ def test_with_fewer_than_three_voters_the_member_warns_and_starts(tmp_path, capl
         for id in range(1, voters + 1):
             cluster.start(id)
         assert "may have been acknowledged" in caplog.text
+        assert ("fencing tokens may repeat" in caplog.text) == (voters == 1)
         cluster.elect()
         assert load.found_on(1) == (5 if voters == 1 else 6)
         cluster.stop(1)
@@ -217,9 +219,116 @@ def test_with_fewer_than_three_voters_the_member_warns_and_starts(tmp_path, capl
         assert "damaged" not in caplog.text
 
 
-@pytest.mark.parametrize("keeps_mark", [True, False], ids=["mark", "no mark"])
+def lose_unnoticed(directory, text):
+    """The log loses its end, and the mark that would show it."""
+    damage.zero_from(directory, text)
+    (directory / "reached").unlink()
+
+
+def recover_alone(cluster, directory):
+    """Recover member 1 by the command, and start it."""
+    done = CliRunner().invoke(recover_command, [str(directory), UNDERSTOOD, "--json"])
+    assert done.exit_code == 0, done.output
+    cluster.start(1, cluster_id=json.loads(done.stdout)["cluster"])
+
+
+@pytest.mark.parametrize("loses_term", [False, True], ids=["same term", "lost term"])
+@pytest.mark.parametrize(("kind", "snapshot"), [*((kind, "snap-*") for kind in KINDS), ("class", "closed-*")])
+def test_a_sole_voter_keeps_what_its_snapshot_has(tmp_path, kind, snapshot, loses_term):
+    with loaded(tmp_path, kind, size=1) as (cluster, load):
+        if loses_term:
+            cluster.stop(1)
+            cluster.start(1)
+            load.write(1, 1)
+        if snapshot == "snap-*":
+            load.snapshot()
+        cluster.stop(1)
+        directory = tmp_path / "1"
+        assert list(directory.glob(snapshot))
+        damage.zero_from(directory, b"write-8-")
+        before = damage.fingerprint(directory, but={"lock", "identity"})
+        for _ in range(2):
+            with pytest.raises(errors.CorruptLog, match=r"had been synced.*`tenure recover`"):
+                cluster.start(1)
+        assert damage.fingerprint(directory, but={"lock", "identity"}) == before
+        recover_alone(cluster, directory)
+        assert load.found_on(1) == load.count
+
+
+def test_a_snapshot_of_any_group_stops_a_sole_voter(tmp_path):
+    with loaded(tmp_path, "groups", size=1) as (cluster, _):
+        cluster.engines[1].groups[2].take_snapshot()
+        cluster.stop(1)
+        damage.zero_from(tmp_path / "1", b"write-8-")
+        with pytest.raises(errors.CorruptLog, match="had been synced"):
+            cluster.start(1)
+
+
+def test_no_token_repeats_after_the_recovery_of_a_sole_voter(tmp_path):
+    with loaded(tmp_path, size=1) as (cluster, load):
+        with cluster.stores[1].lock("job") as lock:
+            token = lock.token
+        load.snapshot()
+        cluster.stop(1)
+        damage.zero_from(tmp_path / "1", b"write-7-")
+        recover_alone(cluster, tmp_path / "1")
+        with cluster.stores[1].lock("job") as lock:
+            assert lock.token > token
+
+
+@pytest.mark.parametrize(
+    ("name", "is_refused"),
+    [
+        ("snap-00000000-{far:016x}-{term:016x}", True),
+        ("snap-00000000-0000000000000001-{later_term:016x}", True),
+        ("closed-{far:016x}-{term:016x}-0000000000000000", True),
+        ("snap-00000000-{far:016x}-{earlier_term:016x}", False),
+        ("closed-{far:016x}-{term:016x}-0000000000000000.new", False),
+    ],
+)
+def test_the_name_of_a_snapshot_decides_by_term_and_then_index(tmp_path, name, is_refused):
+    with loaded(tmp_path, size=1) as (cluster, load):
+        cluster.stop(1)
+        cluster.start(1)
+        load.write(2, 1)
+        term = cluster.engines[1].status().term
+        cluster.stop(1)
+        damage.zero_from(tmp_path / "1", b"write-10-")
+        (tmp_path / "1" / name.format(far=1000, term=term, later_term=term + 1, earlier_term=term - 1)).touch()
+        if is_refused:
+            with pytest.raises(errors.CorruptLog, match="had been synced"):
+                cluster.start(1)
+        else:
+            cluster.start(1)
+            assert load.found_on(1) == 10
+
+
+def test_one_of_two_voters_starts_although_its_snapshot_is_later(tmp_path):
+    with loaded(tmp_path, size=2) as (cluster, load):
+        load.snapshot()
+        cluster.stop_all(graceful=False)
+        damage.zero_from(tmp_path / "1", b"write-8-")
+        for id in (1, 2):
+            cluster.start(id)
+        cluster.elect()
+        assert load.found_on(1) == load.count
+
+
+def test_a_sole_voter_leads_in_no_term_that_it_has_lost(tmp_path):
+    with loaded(tmp_path, size=1) as (cluster, load):
+        cluster.stop(1)
+        cluster.start(1)
+        load.write(1, 1)
+        lost_term = cluster.engines[1].status().term
+        cluster.stop(1)
+        damage.zero_from(tmp_path / "1", b"write-8-")
+        cluster.start(1)
+        assert load.found_on(1) == 8
+        assert cluster.engines[1].status().term > lost_term
+
+
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_snapshot_of_lost_entries_never_replaces_later_writes(tmp_path, kind, keeps_mark):
+def test_a_snapshot_of_lost_entries_never_replaces_later_writes(tmp_path, kind):
     """The log loses a whole term. The new entries then get the indexes of that term's snapshot."""
     with loaded(tmp_path, kind, size=1) as (cluster, load):
         cluster.stop(1)
@@ -228,9 +337,7 @@ def test_a_snapshot_of_lost_entries_never_replaces_later_writes(tmp_path, kind, 
         load.snapshot()
         lost_terms = [group.status().term for group in cluster.engines[1].groups]
         cluster.stop(1)
-        damage.zero_from(tmp_path / "1", b"write-8-")
-        if not keeps_mark:
-            (tmp_path / "1" / "reached").unlink()
+        lose_unnoticed(tmp_path / "1", b"write-8-")
         cluster.start(1)
         load.count = 100
         load.write(4, 1)
@@ -270,7 +377,7 @@ def test_a_backup_takes_no_snapshot_of_lost_entries(tmp_path, losses):
             load.write(3)
         load.snapshot()
         cluster.stop(1)
-        damage.zero_from(tmp_path / "1", b"write-4-")
+        lose_unnoticed(tmp_path / "1", b"write-4-")
         cluster.start(1)
         cluster.stores[1]["later"] = b"1"
         restart_from_backup(cluster, tmp_path)
@@ -283,7 +390,7 @@ def test_a_snapshot_of_lost_entries_does_not_stand_in_for_a_deleted_one(tmp_path
         load.write(20)
         lost_index = cluster.engines[1].take_snapshot()
         cluster.stop(1)
-        damage.zero_from(tmp_path / "1", b"write-8-")
+        lose_unnoticed(tmp_path / "1", b"write-8-")
         engine = cluster.start(1)
         cluster.stores[1]["later"] = b"1"
         while has_same_index and engine.applied_index < lost_index:
@@ -397,7 +504,7 @@ def test_a_lone_member_is_recovered_from_what_is_intact(tmp_path, kind, harmed, 
         assert asked.exit_code == 2
         assert f"{path} is damaged" in asked.stderr
         assert sentence in asked.stderr.partition("To continue")[0]
-        done = CliRunner().invoke(recover_command, [*arguments, "--yes-i-understand-that-writes-may-be-lost"])
+        done = CliRunner().invoke(recover_command, [*arguments, UNDERSTOOD])
         made = json.loads(done.stdout)
         assert sentence in done.stderr
         assert sentence in " ".join(made["damage"])
@@ -477,8 +584,7 @@ def test_a_follower_with_the_better_copy_stops_and_keeps_it(tmp_path):
             load.write(1, 1)
             assert load.found_on(2) == load.count  # so each commit index arrives by itself
         cluster.stop_all(graceful=False)
-        damage.zero_from(tmp_path / "1", b"write-10-")
-        (tmp_path / "1" / "reached").unlink()
+        lose_unnoticed(tmp_path / "1", b"write-10-")
         for id in (1, 3):
             cluster.start(id)
         cluster.elect(1)

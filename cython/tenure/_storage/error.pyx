@@ -9,7 +9,8 @@ import os
 from tenure import errors
 
 REMEDIES = (
-    "If the other members have a leader, start this one with an empty directory, and they bring it up to date. "
+    "If the other members have a leader, start this one with an empty directory, and they bring it up to date; "
+    "it then needs all members in its settings, or --join. "
     "Otherwise keep the directory: if they cannot get a leader, or there are none, `tenure recover` saves what is intact"
 )
 

@@ -59,6 +59,8 @@ OWN_MACHINE = (
     "NativeEngine(your_machine, directory={directory!r}, cluster_id='{cluster}', member_id={id}, "
     "members={{{id}: {address!r}}})"
 )
+OPEN = "\nA program opens it with:\n\n    tenure.open({arguments})"
+REPLICATED = "\nFor a replicated class, that is:\n\n    Replicated(YourClass, {arguments})"
 
 
 @click.command("recover")
@@ -70,13 +72,16 @@ OWN_MACHINE = (
     help="Refuse a directory that is not this member's. [default: accept any]",
 )
 @click.option(
-    "--address", metavar="HOST:PORT", required=True, help="The address for members that join the new cluster."
+    "--address",
+    metavar="HOST:PORT",
+    help="The address for members that join the new cluster. Required unless the old group had one member. "
+    "[default: that member's]",
 )
 @click.option(
     "--yes-i-understand-that-writes-may-be-lost", "confirmed", is_flag=True, help="Do not ask for confirmation."
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-def recover(directory: str, member_id: int | None, address: str, confirmed: bool, as_json: bool) -> None:
+def recover(directory: str, member_id: int | None, address: str | None, confirmed: bool, as_json: bool) -> None:
     """Found a new cluster from the DIRECTORY of one member, or from a copy of it. The member must be stopped.
 
     Of a damaged DIRECTORY, it takes the newest intact snapshot and the intact log behind it, and says what is lost.
@@ -88,17 +93,20 @@ def recover(directory: str, member_id: int | None, address: str, confirmed: bool
 
     logging.basicConfig(level=logging.WARNING, stream=sys.stderr, format="%(levelname)s %(message)s")
     try:
-        if split_address(address)[1] == 0:
+        if address is not None and split_address(address)[1] == 0:
             raise ValueError(f"{address!r} has no port")
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--address") from None
     try:
         if member_id is None:
             member_id = recovery.survivor(directory)
+        own_address = address or recovery.lone_address(directory, member_id)
+        if own_address is None:
+            raise click.UsageError(f"--address is required, since {directory} records no group of one with an address")
         if not confirmed and not recovery.pending(directory):
             survivor = recovery.survey(directory, member_id)
             confirm(directory, survivor)
-        made = recovery.recover(directory, member_id, address)
+        made = recovery.recover(directory, member_id, own_address)
     except TenureError as error:
         leave(f"tenure: {error}", EXIT_REFUSED)
     if confirmed and made.damage:
@@ -118,10 +126,17 @@ def recover(directory: str, member_id: int | None, address: str, confirmed: bool
             )
         )
     else:
-        facts = {"id": made.member_id, "cluster": made.cluster_id, "address": address, "directory": str(directory)}
-        how = OWN_MACHINE if has_python_machine(Path(directory)) else SERVE if made.groups == 1 else EMBED
+        facts = {"id": made.member_id, "cluster": made.cluster_id, "address": own_address, "directory": str(directory)}
+        is_python = has_python_machine(Path(directory))
+        how = OWN_MACHINE if is_python else SERVE if made.groups == 1 else EMBED
         start = (IN_GROUPS if made.share else how).format(groups=made.groups, share=made.share, **facts)
         click.echo(DONE.format(kept=made.kept, start=start, **facts))
+        if made.groups == 1 and not made.share:  # these calls open no other store
+            arguments = f"{str(directory)!r}, cluster='{made.cluster_id}', member_id={made.member_id}"
+            # Without `members`, a program listens on any free port of loopback. The recorded port may be taken by now.
+            if address is not None or not own_address.startswith("127.0.0.1:"):
+                arguments += f", members={{{made.member_id}: {own_address!r}}}"
+            click.echo((REPLICATED if is_python else OPEN).format(arguments=arguments))
 
 
 def describe_logs(survivor: Survivor) -> str:

@@ -11,6 +11,8 @@ from click.testing import CliRunner
 from tenure._storage.directory import identity_of
 from tenure._storage.wal import WriteAheadLog
 from tenure.cli.app import app
+from tenure.engine._directory import members_file, swap
+from tenure.engine._directory.members_file import Roster
 
 OLD = uuid.UUID("5f0c9d9e-7f6b-4f0e-9d5a-0c7c3f1c2b11")
 UNDERSTOOD = "--yes-i-understand-that-writes-may-be-lost"
@@ -26,7 +28,8 @@ def directory(tmp_path):
 
 def recover(directory, *more, member="2", address="10.0.0.2:7101", typed=""):
     whom = [] if member is None else ["--id", member]
-    return CliRunner().invoke(app, ["recover", str(directory), *whom, "--address", address, *more], input=typed)
+    where = [] if address is None else ["--address", address]
+    return CliRunner().invoke(app, ["recover", str(directory), *whom, *where, *more], input=typed)
 
 
 def cluster_of(directory):
@@ -83,3 +86,46 @@ def test_what_cannot_be_recovered_ends_with_1(directory, tmp_path):
 def test_a_malformed_address_is_refused(directory, address):
     assert recover(directory, UNDERSTOOD, address=address).exit_code == 2
     assert cluster_of(directory) == OLD
+
+
+ALONE = Roster.beginning(OLD, {2: "10.0.0.7:7101"})
+TWO = Roster.beginning(OLD, {1: "10.0.0.1:7101", 2: "10.0.0.7:7101"})
+
+
+@pytest.mark.parametrize("roster", [ALONE, TWO.with_entry(1, None, 2)], ids=["founded alone", "shrunk"])
+@pytest.mark.parametrize(("given", "address"), [(None, "10.0.0.7:7101"), ("10.0.0.2:7101", "10.0.0.2:7101")])
+def test_a_lone_member_keeps_its_address_by_default(directory, roster, given, address):
+    members_file.write(directory, roster)
+    done = recover(directory, UNDERSTOOD, address=given)
+    assert members_file.read(directory).addresses == {2: address}
+    assert f"--member 2={address} " in done.stdout
+    arguments = f"'{directory}', cluster='{cluster_of(directory)}', member_id=2, members={{2: '{address}'}}"
+    assert done.stdout.endswith(f"    tenure.open({arguments})\n")
+
+
+@pytest.mark.parametrize(
+    "roster",
+    [None, TWO, ALONE.with_entry(3, "10.0.0.3:7101", 2), Roster(OLD, (1, 2), entries=ALONE.entries), Roster(OLD, (2,))],
+    ids=["no file", "two", "grown", "another without an address", "no address"],
+)
+def test_any_other_needs_an_address(directory, roster):
+    if roster is not None:
+        members_file.write(directory, roster)
+    done = recover(directory, UNDERSTOOD, address=None)
+    assert (done.exit_code, "--address is required" in done.stderr) == (2, True)
+    assert cluster_of(directory) == OLD
+
+
+def test_an_interrupted_recovery_of_a_lone_member_needs_no_address_either(directory, monkeypatch):
+    def move_once(*arguments, **more):
+        move(*arguments, **more)
+        raise KeyboardInterrupt
+
+    members_file.write(directory, ALONE)
+    move = swap.move
+    with monkeypatch.context() as patch:
+        patch.setattr(swap, "move", move_once)
+        assert recover(directory, UNDERSTOOD, address=None).exit_code == 1
+    assert members_file.read(directory) is None
+    assert recover(directory, address=None).exit_code == 0
+    assert members_file.read(directory).addresses == ALONE.addresses

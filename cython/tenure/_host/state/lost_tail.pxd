@@ -13,6 +13,8 @@ cdef struct BaseConfiguration:
     uint64_t index
 
 # A `MayLose` (_storage/wal_state.pxd), whose context is a BaseConfiguration.
-cdef bint has_few_voters(void* base, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil
+cdef bint may_lose_tail(void* base, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil
+# Call when the log is open, and before its recovered entries are taken.
+cdef bint starts_as_sole_voter(const Wal* wal, const BaseConfiguration* base) noexcept nogil
 # Call when the log is open. A sole voter moves past the terms that its log may have lost. A StorageCode.
 cdef int skip_lost_terms(Wal* wal, const BaseConfiguration* base) noexcept nogil

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from tenure.engine._directory.salvage import Remains
     from tenure.engine._directory.share import Share
 
-__all__ = ["Recovered", "Survivor", "pending", "recover", "survey", "survivor"]
+__all__ = ["Recovered", "Survivor", "lone_address", "pending", "recover", "survey", "survivor"]
 
 logger = get_logger("tenure.engine")
 
@@ -154,6 +154,16 @@ def survivor(directory: str | os.PathLike[str]) -> int:
     """
     folder = Path(directory)
     return owner(folder / BUILT if pending(folder) else folder)[1]
+
+
+def lone_address(directory: str | os.PathLike[str], member_id: int) -> str | None:
+    """Return the member's recorded address if its group has no other member, even after an interrupted recovery."""
+    folder = Path(directory)
+    roster = (recorded_roster(folder / BUILT) if pending(folder) else None) or recorded_roster(folder)
+    if roster is None:
+        return None
+    unlisted = {id for id in (*roster.base_voters, *roster.base_learners) if roster.entry(id) is None}
+    return roster.addresses.get(member_id) if unlisted | roster.addresses.keys() == {member_id} else None
 
 
 def owner(folder: Path) -> tuple[uuid.UUID, int]:

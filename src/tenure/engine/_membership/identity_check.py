@@ -42,14 +42,15 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
         if other is not None and other.groups:
             raise InvalidArgument(
                 f"address: the host at {address} has groups={other.groups}, but this cluster has "
-                f"groups={1 + len(core.further)}; start it with the cluster's number and an empty directory",
+                f"groups={1 + len(core.further)}; start it with the cluster's number, an empty directory, and all "
+                "members in its settings or --join",
                 field="address",
             )
         if other is not None and other.other_group:
             raise OtherGroup(
                 f"the host at {address} has a group of its own under the same name, with its own data: nothing was "
-                "changed. To add it without that data, start it with an empty directory; to keep the data, give "
-                "that group another name in its settings",
+                "changed. To add it without that data, start it with an empty directory, and with all members in its "
+                "settings or --join; to keep the data, give that group another name in its settings",
                 id=id,
                 address=address,
             )

@@ -84,8 +84,8 @@ class Replacer:
         """
         if id not in self._lost(self._configuration()):
             raise InvalidArgument(
-                f"member {id} has not reported that it has lost its disk: start it with an empty directory; if its "
-                "machine is gone, add a new member and remove this one",
+                f"member {id} has not reported that it has lost its disk: start it with an empty directory, and with "
+                "all members in its settings or --join; if its machine is gone, add a new member and remove this one",
                 field="id",
             )
         self._asked.add(id)

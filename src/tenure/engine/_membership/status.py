@@ -236,8 +236,8 @@ SITUATIONS: Mapping[int, str] = {
         "those are too few, see `tenure recover`"
     ),
     Situation.REMOVED: (
-        "member {own} was removed from its group: stop it; to come back it needs an empty directory and an id that "
-        "was never used"
+        "member {own} was removed from its group: stop it; to come back it needs an empty directory, an id that "
+        "was never used, and all members in its settings or --join"
     ),
     Situation.BEHIND_WORD: (
         "member {own} once acknowledged more than its directory holds, which was restored from an older copy: it "
@@ -247,12 +247,13 @@ SITUATIONS: Mapping[int, str] = {
 }
 OTHER_GROUP = (
     "member {id} belongs to another group of the same name, which was founded separately; the two exchange no data: "
-    "keep the one that has your data, and start the members of the other with empty directories"
+    "keep the one that has your data, and start the members of the other with empty directories, and with all members "
+    "in their settings or --join"
 )
 GROUP_COUNT = (
     "member {id} has groups={theirs} and member {own} has groups={ours}, so they refuse each other: they would look "
-    "for a key in different groups; start the one that differs from its cluster with the cluster's number and an empty "
-    "directory"
+    "for a key in different groups; start the one that differs from its cluster with the cluster's number, an empty "
+    "directory, and all members in its settings or --join"
 )
 COPIED = (
     "member {id} refuses this process: another one runs as member {own}, on a copy of its directory; this one waits "

@@ -369,7 +369,8 @@ def leader_lacks_writes(_: Mapping[str, int] | None = None) -> MemberFailed:
         "this member has stopped for good: its leader lacks writes that this member has committed, so another "
         "member's directory was damaged or replaced by an older copy. This directory is the better copy: keep it. "
         "`tenure recover` makes a cluster of it, which has those writes, but not the ones that the group has taken "
-        "since. To stay with the group instead, move the directory aside, and start the member with an empty one",
+        "since. To stay with the group instead, move the directory aside, and start the member with an empty one; "
+        "it then needs all members in its settings, or --join",
         cause=FAILURES[Code.LEADER_LACKS],
     )
 
@@ -388,7 +389,7 @@ def directory_removed(_: Mapping[str, int]) -> MemberFailed:
     return MemberFailed(
         "this member has stopped for good: its data directory was removed or moved while it ran. Stop the processes "
         "that have it open, put it back or restore a backup, and start them again. A member of a larger group can "
-        "start with an empty directory instead",
+        "start with an empty directory instead, if it has all members in its settings, or --join",
         cause=FAILURES[Code.STORAGE_REMOVED],
     )
 
@@ -422,9 +423,9 @@ def begun_anew() -> BegunAnew:
     return BegunAnew(
         "this member lost its directory and, knowing no other members, began a new group although its old group "
         "still exists. Move its new directory aside and keep it, because it holds the only copy of the writes since "
-        "then. Start the member with an empty directory and all members of the group in its settings; it rejoins as "
-        "a new member. If it really is a separate group that was added to another by mistake, run `tenure recover` "
-        "on its directory",
+        "then. Start the member with an empty directory and all members of the group in its settings, or --join; it "
+        "rejoins as a new member. If it really is a separate group that was added to another by mistake, run "
+        "`tenure recover` on its directory",
         cause=BegunAnew.code,
     )
 
