@@ -1,6 +1,7 @@
 """One database's tree with its versions as a Python object, and loops at full speed: for tests and benchmarks.
 
-One thread changes a `VersionedMap`; `watch_rounds` may run concurrently on others.
+One thread changes a `VersionedMap`; `watch_rounds` may run concurrently on others. `store_fault` and `slabs_taken` inspect
+a whole store.
 """
 
 cimport cython
@@ -8,12 +9,15 @@ from libc.stdint cimport int32_t, int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
 from tenure._core.clock cimport clock_monotonic_ns
+from tenure._store.machine cimport KeyValueMachine
 from tenure._store.tree.block_queue cimport BlockQueue
+from tenure._store.tree.item_sums cimport trees_in
 from tenure._store.tree.node cimport (
-    BY_ALL, BY_KEY, ENTRIES, FORM_PLAIN, FRONT_BYTES, SHORT, Item, Key, Node, Root, inner_heads, item_at, item_content,
-    item_key, item_value, leaf_heads, node_at, node_children, node_counts, node_items, node_prefix,
+    BY_ALL, BY_KEY, ENTRIES, FORM_PLAIN, FORM_TREES, FRONT_BYTES, KEYSPACES, SHORT, Database, Item, Key, Node, Root, Trees,
+    inner_heads, item_at, item_content, item_key, item_value, leaf_heads, node_at, node_children, node_counts, node_items,
+    node_prefix,
 )
-from tenure._store.tree.space cimport Space, space_free, space_new, space_take
+from tenure._store.tree.space cimport Region, Space, space_free, space_new, space_take
 from tenure._store.tree.tree cimport (
     Cursor, cursor_back, cursor_first, cursor_item, cursor_last, cursor_next, cursor_seek, cursor_select, key_compare,
     tree_count, tree_find, tree_put, tree_rank, tree_remove,
@@ -107,6 +111,48 @@ cdef str fault_of(const char* base, const Node* n, Key* low, Key* high, uint64_t
         total += inside
     count[0] = total
     return None
+
+
+cdef str fault_of_tree(const char* base, uint32_t root):
+    cdef uint64_t count = 0
+    if root == 0:
+        return None
+    fault = fault_of(base, node_at(base, root), NULL, NULL, &count)
+    if fault is None and count != tree_count(base, root):
+        return "the root counts wrongly"
+    return fault
+
+
+cdef str fault_of_collection(const char* base, const Item* item):
+    cdef Trees trees = trees_in(item)
+    if trees.by_front and tree_count(base, trees.by_front) != tree_count(base, trees.root):
+        return "the two trees of a sorted set differ in size"
+    return fault_of_tree(base, trees.root) or fault_of_tree(base, trees.by_front)
+
+
+def store_fault(KeyValueMachine machine not None) -> str | None:
+    """Check all trees of a store's head, those of its collections too, and describe any defect. Nothing may write."""
+    cdef const char* base = machine.store.versions.base
+    cdef const Database* database
+    cdef Cursor c
+    cdef uint32_t i
+    for i in range(<uint32_t>KEYSPACES):
+        database = &machine.store.versions.head.databases[i]
+        fault = fault_of_tree(base, database.keys) or fault_of_tree(base, database.ends)
+        cursor_first(&c, base, database.keys)
+        while fault is None and cursor_item(&c) != NULL:
+            if cursor_item(&c).form == FORM_TREES:
+                fault = fault_of_collection(base, cursor_item(&c))
+            cursor_next(&c)
+        if fault is not None:
+            return fault
+    return None
+
+
+def slabs_taken(KeyValueMachine machine not None) -> int:
+    """Count the slabs that are taken in a store's address range. That includes those which a load has leaked."""
+    cdef const Region* region = machine.store.space.region
+    return region.slabs_cut - region.slabs_free
 
 
 @cython.final
@@ -281,14 +327,7 @@ cdef class VersionedMap:
 
     def fault(self) -> str | None:
         """Check the head's tree and describe any defect."""
-        cdef uint32_t root = self.versions.head.databases[0].keys
-        cdef uint64_t count = 0
-        if root == 0:
-            return None
-        fault = fault_of(self.space.base, node_at(self.space.base, root), NULL, NULL, &count)
-        if fault is None and count != tree_count(self.space.base, root):
-            return "the root counts wrongly"
-        return fault
+        return fault_of_tree(self.space.base, self.versions.head.databases[0].keys)
 
     def save(self) -> None:
         """Set a savepoint for `undo`. May be nested."""

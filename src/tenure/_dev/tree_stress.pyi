@@ -1,5 +1,7 @@
 from typing import final
 
+from tenure._store.machine import KeyValueMachine
+
 @final
 class NumberQueue:
     @property
@@ -48,3 +50,6 @@ class VersionedMap:
     def fill_ns(
         self, count: int, first: int, value_size: int, scatter: int = 0x9E3779B97F4A7C15, every: int = 32
     ) -> int: ...
+
+def store_fault(machine: KeyValueMachine) -> str | None: ...
+def slabs_taken(machine: KeyValueMachine) -> int: ...
