@@ -7,9 +7,9 @@ repeat after a crash:
     the directory exists -> added as a learner -> caught up -> promoted, unless it is to stay a learner
 
 The directory comes first, so that an added host has a durable identity. If the directory is empty and the id belongs to
-a member at the same address, that member lost its disk, and the leader adds the host as a new member. Any other used id
-is refused, because its former owner may have promised or voted. The invitation is saved in the file `joined`, so a
-restart does not depend on other members.
+a member at the same address, that member lost its disk, and the leader adds the host as a new member. A sole founder
+is refused, since it would found the cluster again. So is any other used id, because its former owner may have promised
+or voted. The invitation is saved in the file `joined`, so a restart does not depend on other members.
 """
 
 from __future__ import annotations
@@ -255,6 +255,12 @@ def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> Non
     """
     known = invitation.roster.entry(id)
     if id in invitation.belonging and id in invitation.members and invitation.members[id].peer == own.peer:
+        if invitation.roster.base_voters == (id,):  # it would elect itself before it hears from the others
+            raise AlreadyMember(
+                f"member {id} has founded the cluster alone, so with --join its empty directory would found another: "
+                "list all members in its settings instead, or join under an id that was never used",
+                id=id,
+            )
         return
     if id in invitation.belonging or (known is not None and known.address is None):
         state = "belongs to the cluster, at another address" if id in invitation.belonging else "was removed from it"

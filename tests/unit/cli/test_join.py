@@ -142,6 +142,14 @@ def test_a_member_that_lost_its_directory_is_invited_under_its_old_id(cluster, t
     assert settings.member_id == 3
 
 
+def test_a_sole_founder_that_lost_its_directory_is_refused(cluster, tmp_path):
+    roster = Roster.beginning(cluster_uuid("shop"), PEERS)
+    members_file.write(cluster.settings.directory, dataclasses.replace(roster, base_voters=(3,)), sync=False)
+    with pytest.raises(AlreadyMember, match="would found another: list all members in its settings"):
+        newcomer(tmp_path, cluster.admin, member_id=3, peer=PEERS[3])
+    assert newcomer(tmp_path, cluster.admin, member_id=2, peer=PEERS[2])[0].member_id == 2
+
+
 def test_an_empty_directory_is_refused_under_an_id_that_was_used(cluster, tmp_path):
     with pytest.raises(AlreadyMember, match="belongs to"):
         newcomer(tmp_path, cluster.admin, member_id=3)
