@@ -133,6 +133,19 @@ def test_g12_a_member_that_is_cut_off_redirects_and_is_listed_only_as_myself(isl
     wait_until(lambda: listed(island, OTHER) == [LEADER, LEARNER])
 
 
+def test_a_member_that_redirects_acknowledges_subscriptions_and_tracking(island):
+    with island.wire(LEARNER) as wire:
+        wait_until(lambda: wire.call("DBSIZE") == 0, "no invalidation is due at the end of the outage")
+    island.cut()
+    island.wait_until_redirecting()
+    with island.wire(LEARNER) as wire, island.wire(LEADER) as writer:
+        replies = wire.run(f"HELLO 3; CLIENT TRACKING ON BCAST PREFIX {KEY}; SUBSCRIBE news")
+        assert replies[1:] == [OK, [b"subscribe", b"news", 1]]
+        island.heal()
+        writer.call("SET", KEY, 1)
+        assert wire.reply() == [b"invalidate", [KEY.encode()]]
+
+
 def test_a_member_that_redirects_closes_the_connections_of_sharded_subscribers(island):
     with island.wire(LEARNER) as sharded, island.wire(LEARNER) as plain:
         assert sharded.call("SSUBSCRIBE", KEY)[0] == b"ssubscribe"

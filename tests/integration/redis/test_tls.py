@@ -16,17 +16,20 @@ import pytest
 import redis
 from tests.harness.certificates import Authority
 from tests.harness.local_cluster import CLUSTER_ID, LocalCluster
+from tests.harness.network import Network
 from tests.harness.ports import free_port
-from tests.harness.timing import STABLE, without_sync
+from tests.harness.timing import NO_ELECTIONS, STABLE, without_sync
 from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.wire import Error, Status, Wire
 
+from tenure._net.tls import server_context
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import NativeEngine, State
 from tenure.engine._network.credentials import new_secret
 from tenure.errors import InvalidArgument
 
-from .cluster import client_at
+from .cluster import Member, client_at, cluster
 
 PASSWORD = "a password"
 
@@ -67,8 +70,8 @@ def secure(tmp_path_factory: pytest.TempPathFactory, io_threads: int) -> Iterato
     config = dataclasses.replace(STABLE, secret_file=secret, certificate_file=own.certificate, key_file=own.key)
     with LocalCluster(
         3, config=without_sync(config), directory=folder, redis=True, redis_password=PASSWORD, io_threads=io_threads
-    ) as cluster:
-        yield Secured(cluster, authority)
+    ) as members:
+        yield Secured(members, authority)
 
 
 def test_redis_py_writes_and_reads(secure: Secured) -> None:
@@ -148,6 +151,43 @@ def test_a_client_that_says_goodbye_gets_its_answers_first(secure: Secured) -> N
             while data := client.recv(100):  # an end without goodbye would raise
                 received += data
     assert received == b"+OK\r\n+OK\r\n"
+
+
+def test_held_messages_and_stops_with_tls(tmp_path: Path, network: Network, io_threads: int) -> None:
+    authority = Authority(tmp_path / "authority")
+    own = authority.issue()
+    context = ssl.create_default_context(cafile=authority.certificate)
+    text = bytes(3 << 20)  # more than the output's limit, and than a socket takes at once
+
+    def connect(member: Member, commands: str) -> Wire:
+        wire = stack.enter_context(Wire(member.port))
+        wire.file.close()
+        wire.socket = context.wrap_socket(wire.socket, server_hostname="localhost")
+        wire.file = wire.socket.makefile("rb")
+        assert not any(isinstance(reply, Error) for reply in wire.run(commands))
+        return wire
+
+    options = {"redis_tls": server_context(str(own.certificate), str(own.key)), "redis_io_threads": io_threads}
+    with (
+        cluster(tmp_path, 3, NO_ELECTIONS, network=network, shutdown_timeout_s=0.2, **options) as members,
+        contextlib.ExitStack() as stack,
+    ):
+        follower = members.follower()
+        operator = connect(members.leader(), "ACL SETUSER shop on >old >other &* +@all")
+        worker = connect(follower, "GET k")
+        network.cut(*members.links_of(follower))
+        operator.run("ACL SETUSER shop <old")
+        valid = connect(follower, "AUTH shop other; SUBSCRIBE news; PING")
+        revoked = connect(follower, "AUTH shop old; SUBSCRIBE news; PING")
+        operator.call("PUBLISH", "news", text)
+        network.heal()
+        assert valid.reply() == [b"message", b"news", text]
+        assert revoked.file.read() == b""
+
+        worker.pipeline("PING; BRPOP jobs 0")
+        assert worker.reply() == Status(b"PONG")
+        follower.close(at_once=False)
+        assert worker.file.read() == b""
 
 
 def test_secrets_and_certificates_change_while_the_group_runs(secure: Secured, tmp_path: Path) -> None:

@@ -36,7 +36,7 @@ from tenure._redis.connections.local.authentication cimport notice_users
 from tenure._redis.connections.pushes.subscribers cimport subscribers_free, subscribers_new, subscribers_news
 from tenure._redis.connections.pushes.subscriptions cimport front_listen, hear, learn_subscribers, report_subscribers
 from tenure._redis.connections.requests.ops cimport (
-    ops_end, ops_release, ops_submit, ops_tick, ops_turn_away, ops_waiting, ops_wake_polls,
+    ops_end, ops_release, ops_stop, ops_submit, ops_tick, ops_turn_away, ops_waiting, ops_wake_polls,
 )
 from tenure._redis.connections.routing.redirection cimport publish_standing
 from tenure._redis.connections.state.addresses cimport (
@@ -241,7 +241,7 @@ cdef int front_start(void* self) noexcept nogil:
 
 cdef void front_close(void* self) noexcept nogil:
     cdef Front* f = <Front*>self
-    front_stop(f)
+    close_listener(f)
     store_listen_no_more(f.store, f)
     threads_close(f)
     if f.sides_count:
@@ -285,7 +285,12 @@ cdef void front_set_tls(void* self, TlsContext* context) noexcept nogil:
 
 cdef void front_stop(void* self) noexcept nogil:
     cdef Front* f = <Front*>self
-    f.stopping = True
+    f.orders.is_stopping.store(True, memory_order_relaxed)      # relaxed: see `is_front_stopping`
+    close_listener(f)
+    ops_stop(f)
+
+
+cdef void close_listener(Front* f) noexcept nogil:
     if f.listen_fd >= 0:
         watch(f.epoll_fd, EPOLL_CTL_DEL, f.listen_fd, 0, 0)
         shutdown(f.listen_fd, SHUT_RDWR)
@@ -407,6 +412,7 @@ cdef int64_t front_due_ns(const void* self) noexcept nogil:
 
 cdef void front_end(void* self) noexcept nogil:
     cdef Front* f = <Front*>self
+    f.orders.is_stopping.store(True, memory_order_relaxed)          # relaxed: as in `front_stop`, which a forced stop skips
     f.sides[0].ending = True
     ops_end(f)
     if f.inbox != NULL:

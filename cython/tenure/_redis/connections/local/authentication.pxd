@@ -15,7 +15,8 @@ cdef void greet(ClientSide* s, Client* c) noexcept nogil
 # AUTH. `is_current` is the result of `users_are_current`. False: unknown user or wrong password, or a client that receives
 # pushes and so cannot become provisional. The client then keeps its current user, unless neither sign-in can be checked.
 cdef bint recognise(ClientSide* s, Client* c, Key name, Key password, bint is_current) noexcept nogil
-# Repeats a sign-in that is not confirmed, against current users. That confirms it, or signs the client out.
+# Repeats a sign-in that is not confirmed, against current users. That confirms it, or signs the client out. It
+# ends a client whose subscriptions or tracking these users do not allow.
 cdef void sign_in_again(ClientSide* s, Client* c) noexcept nogil
 # Call once per pass, before executing commands. True: the users have changed.
 cdef bint notice_users(ClientSide* s) noexcept nogil

@@ -2,6 +2,7 @@
 
 from libc.stdint cimport int64_t, uint32_t
 
+from tenure._redis.call cimport Command
 from tenure._redis.connections.state.types cimport Front, Op
 
 # Takes over an op from its client side. The op is handed back exactly once, with its outcome, either at once or later.
@@ -28,6 +29,13 @@ cdef inline bint ops_waiting(const Front* f) noexcept nogil:
 # Settles the ops that have not left this member with OP_SENT_ON.
 cdef void ops_turn_away(Front* f) noexcept nogil
 cdef void ops_tick(Front* f, int64_t monotonic_ns) noexcept nogil
+# Whether a stopping member closes the connection instead of failing this command. Job queues such as Celery reconnect after a
+# closed connection, but exit after an error. tenure's own clients get the error, which tells them that nothing was executed.
+# Any thread.
+cdef bint hangs_up_at_stop(const Command* command) noexcept nogil
+# Call this when the member begins to stop. Cancels the blocked commands for which `hangs_up_at_stop` holds: their clients
+# could no longer record or acknowledge a job that they got.
+cdef void ops_stop(Front* f) noexcept nogil
 # Call this once the member has stopped and answered its callers. Settles all ops. Ops that arrive later are settled at once.
 cdef void ops_end(Front* f) noexcept nogil
 cdef void ops_release(Front* f) noexcept nogil

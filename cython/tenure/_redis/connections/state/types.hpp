@@ -29,6 +29,7 @@ struct FrontOrders {
     std::atomic<int64_t> paused_until_ns{0};        // CLOCK_MONOTONIC; see pauses.pxd
     std::atomic<bool> pauses_reads{false};
     std::atomic<bool> knows_leader{false};          // the loop sets it; see tagged.pxd
+    std::atomic<bool> is_stopping{false};           // the loop sets it when the member begins to stop
     // With several groups; see redirection.pxd. The loop sets the first two, and the last changes with the map.
     std::atomic<uint32_t> standing{0};              // a Standing
     std::atomic<uint64_t> identity{0};              // the random id of this member's cluster; 0: it has joined none yet

@@ -22,7 +22,8 @@ cdef Key text_key(const char* text) noexcept nogil      # without the terminatin
 cdef const char* reply_end(const char* at, const char* end) noexcept nogil
 cdef const char* line_end(const char* at, const char* end) noexcept nogil       # where the line at `at` ends
 # Call this after appending a push message. If `whole` is False, the message is missing or incomplete, and the connection is
-# closed. The client could not otherwise notice that it missed a message.
+# closed. The client could not otherwise notice that it missed a message. A provisional client's output is held from now on
+# (sign_ins.pxd).
 cdef void pushed(ClientSide* s, Client* c, bint whole) noexcept nogil
 
 cdef inline bint keeps_up(const Client* c) noexcept nogil:
