@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from dataclasses import replace
 
 import pytest
@@ -23,6 +24,16 @@ def stop_unheard(cluster, id, *, graceful=True):
     (successor,) = cluster.follower_ids()
     cluster.leading_engine().transfer_leadership(successor)
     return cluster.leading_engine()
+
+
+@contextlib.contextmanager
+def stuck(one):
+    """Yields an engine whose state machine applies nothing inside the block."""
+    one.machines[1].gate.clear()
+    try:
+        yield one.engines[1]
+    finally:
+        one.machines[1].gate.set()
 
 
 def write_until_unknown(engine, write):

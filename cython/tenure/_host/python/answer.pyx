@@ -1,0 +1,73 @@
+"""`Answer`: the part of an `asyncio.Future` that a task uses. It stands in for one while a submission is pending.
+
+A future has the loop schedule each task that it wakes, which costs a fifth of a write. An `Answer` lets its inbox resume
+the task directly. It takes only that task's callback, so no other code may get it. Use only from the loop's thread.
+"""
+
+cimport cython
+
+
+@cython.final
+cdef class Answer:
+    """What one task waits for."""
+
+    @property
+    def __class__(self):
+        """For `isinstance`. anyio lets a task have a result that has arrived, but only if it waits for a `Future`."""
+        import asyncio
+
+        return asyncio.Future
+
+    def get_loop(self):
+        return self.loop
+
+    def add_done_callback(self, callback, *, context):
+        if self.is_done:
+            self.loop.call_soon(callback, self, context=context)
+        elif self.callback is None:
+            self.callback, self.context = callback, context
+        else:
+            raise RuntimeError("only one task can wait for this call: add the callback to that task")
+
+    def done(self):
+        return self.is_done
+
+    def cancelled(self):
+        return self.cancellation is not None
+
+    def result(self):
+        """Raise if the wait was cancelled. A task ignores what this returns."""
+        if self.cancellation is not None:
+            import asyncio
+
+            raise asyncio.CancelledError(*self.cancellation)
+
+    def cancel(self, msg=None):
+        """A submission that has started continues. One that has not started never will."""
+        if not self.finish(None):
+            return False
+        self.cancellation = () if msg is None else (msg,)
+        self.handle.give_up()
+        self.resume_soon()
+        return True
+
+    cdef bint finish(self, tuple outcome) noexcept:
+        cdef bint is_first
+        with cython.critical_section(self):  # a program that cancels from another thread is wrong, but must not crash
+            is_first = not self.is_done
+            if is_first:
+                self.is_done, self.outcome = True, outcome
+        return is_first
+
+    cdef int resume(self) except -1:
+        callback, context = self.callback, self.context
+        self.callback = self.context = None
+        if callback is not None:  # None if Ctrl-C has ended the task before it began to wait
+            context.run(callback, self)
+        return 0
+
+    cdef int resume_soon(self) except -1:
+        if self.callback is not None:
+            self.loop.call_soon(self.callback, self, context=self.context)
+            self.callback = self.context = None
+        return 0

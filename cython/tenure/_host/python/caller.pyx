@@ -1,0 +1,145 @@
+"""`Caller`: the one way to submit a call to a member and to wait for its outcome, in a thread or in an event loop.
+
+After a cancellation or a timeout, a submission that has started continues. One that has not started never will.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from tenure._core.clock cimport clock_monotonic_ns
+from tenure._host.python.answer cimport Answer
+from tenure._host.python.loop_inbox cimport LoopInbox
+from tenure._raft.types cimport OK
+
+from tenure.errors import ForkedProcess, Overloaded, Timeout
+
+cdef double ENDLESS_S = 1e9  # a longer timeout is none
+
+# Imported by the first awaited call, so that a keeper starts without asyncio. Threads may race for that, which a
+# variable in the module's dictionary allows, and a `cdef` one does not.
+get_running_loop = None
+
+
+cdef int check_time_is_left(double limit_s) except -1:
+    if limit_s <= 0:
+        raise Timeout("the deadline passed before anything was submitted")
+    return 0
+
+
+cdef class Caller:
+    """The base of `Submissions`, which has what is rare: `check`, `limit_s`, `error`, `timed_out` and `new_inbox`.
+
+    Any thread or event loop. The core refuses a forked or closing member by itself, but `check` has the right error.
+    """
+
+    cdef object core_call, is_closing, writing
+    cdef readonly double call_timeout_s
+    cdef readonly dict inboxes  # by the loop's id; an inbox keeps its loop, so no id is reused
+
+    def __init__(self, core_call, is_closing, double call_timeout_s, writing):
+        """`core_call` is `GroupCore.call`, or its form for gevent. `writing` is `Call.WRITE`."""
+        self.core_call, self.is_closing, self.writing = core_call, is_closing, writing
+        self.call_timeout_s = call_timeout_s
+        self.inboxes = {}
+
+    def call(self, call, kind, data, argument, deadline_ns):
+        """Submit and wait. Returns the outcome, whatever its code. `call` chooses the error at the deadline."""
+        return self.in_time(call, self.wait(kind, data, argument, deadline_ns))
+
+    def call_async(self, call, kind, data, argument, limit_s):
+        """The awaited form of `call`."""
+        return new_awaited_call(self, call, kind, data, argument, limit_s)
+
+    def write(self, kind, data, argument, timeout_s, result=None):
+        """Replicate `data`, or raise why not. Returns `result(index, term, value)`, or else only the value as bytes."""
+        return self.written(data, self.wait(kind, data, argument, self.deadline_after(timeout_s)), result)
+
+    def write_async(self, kind, data, argument, timeout_s, result=None):
+        """The awaited form of `write`."""
+        cdef AwaitedCall awaited = new_awaited_call(self, None, kind, data, argument, timeout_s)
+        awaited.result = result
+        return awaited
+
+    def deadline_ns(self, timeout_s):
+        """Return the deadline of a call that begins now, or -1 for none. Raises `Timeout` unless it lies ahead."""
+        return self.deadline_after(timeout_s)
+
+    # ---- time limits
+
+    cdef double seconds(self, timeout_s) except? -1:
+        if timeout_s is None:
+            return self.call_timeout_s
+        return timeout_s if type(timeout_s) is float and <double>timeout_s > 0 else self.limit_s(timeout_s)
+
+    cdef int64_t deadline_after(self, timeout_s) except -2:
+        cdef double limit_s = self.seconds(timeout_s)
+        check_time_is_left(limit_s)
+        return -1 if limit_s > ENDLESS_S else clock_monotonic_ns() + <int64_t>(limit_s * 1e9)
+
+    # ---- submissions
+
+    cdef tuple wait(self, kind, data, argument, deadline_ns):
+        if self.is_closing():
+            self.check()
+        try:
+            return self.core_call(kind, data, argument, deadline_ns)
+        except (ForkedProcess, Overloaded):
+            self.check()
+            raise
+
+    cdef Answer submit(self, kind, data, argument, double limit_s):
+        global get_running_loop
+        if self.is_closing():
+            self.check()
+        if get_running_loop is None:
+            from asyncio import get_running_loop
+        loop = get_running_loop()
+        cdef LoopInbox inbox = self.inboxes.get(<size_t><void*>loop)
+        if inbox is None:
+            inbox = self.new_inbox(loop)
+        try:
+            check_time_is_left(limit_s)
+            return inbox.submit(kind, data, argument, limit_s)
+        except (ForkedProcess, Overloaded, Timeout):
+            self.check()
+            raise
+
+    # ---- outcomes
+
+    cdef tuple in_time(self, call, tuple outcome):
+        if outcome is None:
+            raise self.timed_out(call)
+        return outcome
+
+    cdef object written(self, data, tuple outcome, result):
+        code, index, term, leader, value = self.in_time(self.writing, outcome)
+        if <int>code != OK:
+            raise self.error(self.writing, code, leader, size_bytes=len(data), index=index, value=value)
+        return (value or b"") if result is None else result(index, term, value)
+
+
+@cython.final
+cdef class AwaitedCall:
+    """A call that is submitted when it is awaited.
+
+    It is no compiled coroutine, since asyncio's call graphs expect a Python frame of each coroutine.
+    """
+
+    cdef Caller caller
+    cdef object call  # None for a write
+    cdef object kind, data, argument, timeout_s, result
+
+    def __await__(self):
+        cdef Answer answer = self.caller.submit(self.kind, self.data, self.argument, self.caller.seconds(self.timeout_s))
+        answer._asyncio_future_blocking = True
+        yield answer
+        if self.call is None:
+            return self.caller.written(self.data, answer.outcome, self.result)
+        return self.caller.in_time(self.call, answer.outcome)
+
+
+cdef AwaitedCall new_awaited_call(Caller caller, call, kind, data, argument, timeout_s):
+    cdef AwaitedCall awaited = AwaitedCall.__new__(AwaitedCall)
+    awaited.caller, awaited.call, awaited.timeout_s = caller, call, timeout_s
+    awaited.kind, awaited.data, awaited.argument = kind, data, argument
+    return awaited

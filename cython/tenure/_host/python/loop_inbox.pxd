@@ -1,0 +1,31 @@
+"""Declares `LoopInbox`, the pending calls of one event loop."""
+
+cimport cython
+from libc.stdint cimport uint64_t
+
+from tenure._host.python.answer cimport Answer
+from tenure._host.python.completions cimport CompletionInbox
+
+
+@cython.final
+cdef class LoopInbox:
+    cdef readonly object loop       # set only once, so any thread may read it
+    cdef object post, wake_host     # methods of the `GroupCore`
+    cdef CompletionInbox completions
+    cdef public Py_ssize_t capacity
+
+    cdef dict pending               # answers by tag; one stays until its completion arrives, even if its task gives up
+    cdef uint64_t last_tag
+    cdef object ready               # a deque of the answers that are done, and whose tasks have not run yet
+    cdef Py_ssize_t unannounced     # calls that were posted since the host was last woken
+    cdef bint will_follow_up
+    cdef bint is_retiring
+
+    cdef object timer               # None without a deadline
+    cdef double timer_due
+
+    cdef Answer submit(self, kind, data, argument, double limit_s)
+    cdef int deliver_soon(self) except -1
+    cdef int follow_up_soon(self) except -1
+    cdef int set_timer(self, double due) except -1
+    cdef int end_late_calls(self, double now) except -1

@@ -1,0 +1,140 @@
+"""`LoopInbox`: the pending calls of one event loop. Use only from that loop's thread.
+
+The host puts finished submissions into the inbox and signals a descriptor. The loop then resumes their tasks in one
+callback. The inbox's capacity bounds the pending calls, so a completion always fits.
+
+The calls share one timer, which is set for the earliest deadline. A call that ends in time leaves it alone.
+
+They also share wakeups of the host, each of which costs more than the rest of a call. Only a lone call wakes the host at
+once. Otherwise the wakeup follows the tasks that are ready to run. If those block the loop, the host's next tick finds
+the call.
+
+Ctrl-C can strike in any method of the loop, but not in compiled code. So each step first schedules what must follow it,
+and only then changes an answer.
+"""
+
+cimport cython
+from libc.math cimport INFINITY
+
+from tenure._host.python.answer cimport Answer
+from tenure._host.python.completions cimport CompletionInbox
+from tenure._host.state.member_state cimport OUTCOME_GIVEN_UP
+
+from collections import deque
+
+from tenure.errors import Overloaded
+
+cdef Py_ssize_t WAKE_EVERY = 256    # calls, so that the host works beside a long run of them
+cdef double SCAN_PAUSE_S = 1e-6     # for each pending call, so that the search for late calls cannot fill the loop's time
+
+
+@cython.final
+cdef class LoopInbox:
+    """It refers to no `Caller`, since the loop would then keep a forgotten engine open."""
+
+    def __init__(self, loop, post, wake_host):
+        self.loop, self.post, self.wake_host = loop, post, wake_host
+        self.completions = CompletionInbox()
+        self.capacity = self.completions.capacity
+        self.pending, self.ready, self.timer_due = {}, deque(), INFINITY
+        loop.add_reader(self.completions.fileno(), self.drain)
+
+    cdef Answer submit(self, kind, data, argument, double limit_s):
+        if len(self.pending) >= self.capacity:
+            raise Overloaded("this event loop has too many calls in progress", limit="inbox")
+        cdef Answer answer = Answer.__new__(Answer)
+        answer.loop, answer.deadline = self.loop, <double>self.loop.time() + limit_s
+        if answer.deadline < self.timer_due:
+            self.set_timer(answer.deadline)
+        cdef bint wakes = not (self.pending or self.ready) or self.unannounced + 1 >= WAKE_EVERY
+        if not (wakes or self.will_follow_up):
+            self.follow_up_soon()
+        self.last_tag += 1
+        cdef object tag = self.last_tag
+        answer.handle = self.post(kind, data, argument, self.completions, tag, wakes)
+        self.pending[tag] = answer
+        self.unannounced = 0 if wakes else self.unannounced + 1
+        return answer
+
+    def retire(self):
+        """Deliver the last completions and stop reading. Call after the host has stopped."""
+        self.is_retiring = True
+        self.drain()
+
+    # ---- completions
+
+    def drain(self):
+        """Take the completions that have arrived.
+
+        No task runs here. A task may run the loop itself, and the loop could not enter this callback a second time.
+        """
+        cdef Answer answer
+        cdef list finished = []
+        self.deliver_soon()
+        self.completions.drain(finished)
+        for tag, outcome in finished:
+            answer = self.pending.pop(tag)
+            if answer.finish(outcome):
+                self.ready.append(answer)
+        if self.is_retiring and not self.pending:
+            self.loop.remove_reader(self.completions.fileno())
+            self.set_timer(INFINITY)
+
+    cdef int deliver_soon(self) except -1:
+        self.loop.call_soon(self.deliver)
+        return self.follow_up_soon()
+
+    def deliver(self):
+        """Resume the tasks of the ready answers. Their next calls wait for another `drain`, so the loop goes on."""
+        if self.loop.get_debug():  # the report of a slow callback must name its task
+            while self.ready:
+                (<Answer>self.ready[0]).resume_soon()
+                self.ready.popleft()
+        while self.ready:
+            (<Answer>self.ready.popleft()).resume()
+
+    cdef int follow_up_soon(self) except -1:
+        self.loop.call_soon(self.follow_up)
+        self.will_follow_up = True
+        return 0
+
+    def follow_up(self):
+        """Do what the tasks before this callback have left."""
+        self.will_follow_up = False
+        if self.ready:  # a task has raised `KeyboardInterrupt` into `deliver`, or runs the loop itself
+            self.deliver_soon()
+        if self.unannounced:
+            self.unannounced = 0
+            self.wake_host()
+
+    # ---- deadlines
+
+    cdef int set_timer(self, double due) except -1:
+        former = self.timer
+        self.timer = None if due == INFINITY else self.loop.call_at(due, self.expire, due)
+        self.timer_due = due
+        if former is not None:
+            former.cancel()
+        return 0
+
+    def expire(self, double due):
+        """The timer's callback."""
+        try:
+            self.end_late_calls(max(due, <double>self.loop.time()))  # a loop may run a timer a little early
+        except BaseException:  # such as Ctrl-C; the other calls still need the timer
+            self.loop.call_soon(self.expire, due)
+            raise
+
+    cdef int end_late_calls(self, double now) except -1:
+        """End the calls whose deadline has passed, and set the timer for the next one."""
+        cdef Answer answer
+        cdef double earliest = INFINITY
+        self.deliver_soon()
+        for answer in self.pending.values():
+            if answer.is_done:
+                continue
+            if answer.deadline > now:
+                earliest = min(earliest, answer.deadline)
+            elif answer.finish((<int>OUTCOME_GIVEN_UP, 0, 0, 0, None) if answer.handle.give_up() else None):
+                self.ready.append(answer)
+        return self.set_timer(max(earliest, now + SCAN_PAUSE_S * len(self.pending)))

@@ -1,0 +1,395 @@
+"""A task waits for a stand-in of a future, and the inbox resumes it directly. asyncio and its tools must not notice."""
+
+import asyncio
+import contextlib
+import contextvars
+import inspect
+import logging
+import math
+import os
+import sys
+
+import pytest
+from tests.harness.waiting import HANG_S, wait_until_async
+
+from tenure._store.machine import KeyValueMachine
+
+from .situations import stuck
+
+needs_call_graphs = pytest.mark.skipif(sys.version_info < (3, 14), reason="call graphs came with Python 3.14")
+
+
+@pytest.fixture(params=["asyncio", "uvloop"])
+def new_loop(request):
+    return asyncio.new_event_loop if request.param == "asyncio" else pytest.importorskip("uvloop").new_event_loop
+
+
+@pytest.fixture(params=["usual", "debug", "eager", "python"])
+def run(request, new_loop):
+    """Runs a coroutine, with each kind of loop and task. Nothing may reach the loop's exception handler."""
+    if request.param == "eager" and sys.version_info < (3, 12):
+        pytest.skip("eager tasks came with Python 3.12")
+    if request.param == "python" and sys.version_info >= (3, 14):
+        pytest.skip("since Python 3.14, `current_task` does not know the tasks that are written in Python")
+
+    def eager_task(loop, coroutine, **options):
+        return asyncio.Task(coroutine, loop=loop, **options | {"eager_start": True})
+
+    def python_task(loop, coroutine, **options):
+        return asyncio.tasks._PyTask(coroutine, loop=loop, **options)
+
+    unhandled = []
+    with asyncio.Runner(loop_factory=new_loop, debug=request.param == "debug") as runner:
+        runner.get_loop().set_exception_handler(lambda _, context: unhandled.append(context))
+        runner.get_loop().set_task_factory({"eager": eager_task, "python": python_task}.get(request.param))
+        yield runner.run
+    assert unhandled == []
+
+
+@pytest.fixture
+def store(clusters):
+    return clusters(1, machine=KeyValueMachine).stores[1]
+
+
+async def as_one_batch(engine, coroutines):
+    """Start tasks that write, and block the loop until all their writes have finished."""
+    tasks = [asyncio.create_task(coroutine) for coroutine in coroutines]
+    await asyncio.sleep(0)
+    engine.propose(b"last=1")
+    return tasks
+
+
+def test_each_task_resumes_as_itself_in_its_own_context(one, run):
+    engine, own = one.engines[1], contextvars.ContextVar("own")
+
+    async def write(number):
+        task = asyncio.current_task()
+        for step in range(3):
+            own.set((number, step))
+            assert (await engine.aio.propose(b"%d=%d" % (number, step))).value == (b"%d" % (step - 1) if step else None)
+            assert (own.get(), asyncio.current_task()) == ((number, step), task)
+
+    async def main():
+        async with asyncio.TaskGroup() as group:
+            for number in range(300):
+                group.create_task(write(number))
+        assert own.get(None) is None
+
+    run(main())
+
+
+def test_a_task_group_cancels_waiting_writes_when_one_of_its_tasks_fails(one, run):
+    async def fail():
+        await asyncio.sleep(0)
+        raise KeyError
+
+    async def main():
+        with stuck(one) as engine, pytest.raises(ExceptionGroup) as raised:  # noqa: PT012
+            async with asyncio.TaskGroup() as group:
+                writes = [group.create_task(engine.aio.propose(b"a=1")) for _ in range(3)]
+                group.create_task(fail())
+        assert [type(error) for error in raised.value.exceptions] == [KeyError]
+        assert all(write.cancelled() for write in writes)
+        await engine.aio.propose(b"a=2")
+
+    run(main())
+
+
+def test_asyncios_time_limits_end_a_wait(one, run):
+    async def main():
+        with stuck(one) as engine:
+            with pytest.raises(TimeoutError):
+                async with asyncio.timeout(0.01) as limit:
+                    await engine.aio.propose(b"a=1", timeout=math.inf)
+            assert limit.expired()
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(engine.aio.propose(b"a=1", timeout=math.inf), 0.01)
+        assert asyncio.current_task().cancelling() == 0
+        await engine.aio.propose(b"a=2")
+
+    run(main())
+
+
+def test_a_cancellation_keeps_its_message_even_if_it_comes_before_the_wait(one, run):
+    async def write(engine, cancels_itself):
+        if cancels_itself:
+            asyncio.current_task().cancel("why")
+        with pytest.raises(asyncio.CancelledError) as raised:
+            await engine.aio.propose(b"a=1")
+        return raised.value.args
+
+    async def main():
+        with stuck(one) as engine:
+            early, late = (asyncio.create_task(write(engine, cancels_itself)) for cancels_itself in (True, False))
+            await asyncio.sleep(0)
+            assert "wait_for=" in repr(late)
+            late.cancel("why")
+            assert await asyncio.gather(early, late) == [("why",), ("why",)]
+
+    run(main())
+
+
+def test_a_task_can_cancel_a_later_one_of_its_batch(one, run):
+    engine, tasks = one.engines[1], []
+
+    async def write():
+        await engine.aio.propose(b"a=1")
+        tasks[1].cancel()
+
+    async def main():
+        tasks.extend(await as_one_batch(engine, [write(), write(), write()]))
+        await asyncio.wait(tasks)
+        assert [task.cancelled() for task in tasks] == [False, True, False]
+
+    run(main())
+
+
+def test_anyios_cancel_scopes_end_a_wait(one, run):
+    anyio = pytest.importorskip("anyio")
+
+    async def main():
+        with stuck(one) as engine:
+            with anyio.move_on_after(0.01) as scope:
+                await engine.aio.propose(b"a=1")
+            assert scope.cancelled_caught
+        with anyio.CancelScope() as outer:
+            outer.cancel()
+            with anyio.CancelScope(shield=True):
+                shielded = await engine.aio.propose(b"b=1")
+        assert shielded.value is None
+        assert asyncio.current_task().cancelling() == 0
+
+    run(main())
+
+
+def test_anyios_task_group_cancels_a_waiting_write(one, new_loop):
+    anyio = pytest.importorskip("anyio")
+
+    async def main():
+        with stuck(one) as engine:
+            async with anyio.create_task_group() as group:
+                group.start_soon(engine.aio.propose, b"a=1")
+                await anyio.wait_all_tasks_blocked()
+                group.cancel_scope.cancel()
+        assert group.cancel_scope.cancelled_caught
+        await engine.aio.propose(b"a=2")
+
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(main())
+
+
+def test_anyio_lets_a_cancelled_task_have_an_outcome_that_has_arrived(one, run):
+    anyio = pytest.importorskip("anyio")
+    engine, scopes = one.engines[1], []
+
+    async def write(value):
+        with anyio.CancelScope() as scope:
+            scopes.append(scope)
+            result = await engine.aio.propose(b"a=" + value)
+            scopes[1].cancel()
+            return result.value
+        return "cancelled"
+
+    async def main():
+        assert await asyncio.gather(*await as_one_batch(engine, [write(b"1"), write(b"2")])) == [None, b"1"]
+
+    run(main())
+
+
+def test_opentelemetrys_context_stays_with_each_task(store, run, monkeypatch):
+    sdk = pytest.importorskip("opentelemetry.sdk.trace")
+    from opentelemetry import trace
+    from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+    from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+
+    provider, exporter = sdk.TracerProvider(shutdown_on_exit=False), InMemorySpanExporter()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    monkeypatch.setattr(trace, "_TRACER_PROVIDER", provider)
+
+    async def request():
+        with trace.get_tracer("test").start_as_current_span("request") as span:
+            for _ in range(2):
+                await store.aio.set("key", b"value")
+                assert trace.get_current_span() is span
+        assert trace.get_current_span() is trace.INVALID_SPAN
+        return span.context.span_id
+
+    async def main():
+        return await asyncio.gather(*(request() for _ in range(20)))
+
+    requests = run(main())
+    parents = [span.parent.span_id for span in exporter.get_finished_spans() if span.name == "tenure SET"]
+    assert sorted(parents) == sorted(requests * 2)
+
+
+@needs_call_graphs
+def test_call_graphs_show_a_waiting_and_a_resumed_task(store, new_loop):
+    def names(graph):
+        return [entry.frame.f_code.co_name for entry in graph.call_stack]
+
+    async def write():
+        await store.aio.set("key", b"value")
+        return asyncio.capture_call_graph()
+
+    async def main():
+        task = asyncio.create_task(write())
+        await asyncio.sleep(0)
+        assert names(asyncio.capture_call_graph(task)) == ["send_async", "_write", "set", "write"]
+        assert "send_async" in asyncio.format_call_graph(task)
+        resumed = await task
+        assert (resumed.future, names(resumed)) == (task, ["write"])
+        assert [graph.future for graph in resumed.awaited_by] == [asyncio.current_task()]
+
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(main())
+
+
+@needs_call_graphs
+def test_asyncio_ps_shows_waiting_tasks(store, new_loop, capsys):
+    from asyncio.tools import display_awaited_by_tasks_table
+
+    from tenure._api import commands
+
+    async def main():
+        tasks = [
+            asyncio.create_task(store.aio.set("key", b"value"), name="writer"),
+            asyncio.create_task(store._backend.send_async(commands.increment("n", 1), None), name="semaphore"),
+        ]
+        await asyncio.sleep(0)
+        display_awaited_by_tasks_table(os.getpid())
+        await asyncio.gather(*tasks)
+
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(main())
+    rows = capsys.readouterr().out.splitlines()
+    for name in ("writer", "semaphore"):
+        assert [row for row in rows if name in row and "MemberBackend.send_async" in row], rows
+
+
+def test_a_call_is_a_coroutine_that_sends_nothing_until_it_is_awaited(store):
+    async def main():
+        write = store.aio.increment("n")
+        assert inspect.iscoroutine(write)
+        await store.aio.set("other", b"")
+        assert "n" not in store
+        assert await asyncio.gather(write, write) == [1, 1]
+
+    asyncio.run(main())
+
+
+def test_a_second_callback_is_refused_and_the_task_keeps_its_own(one):
+    async def main():
+        write = asyncio.create_task(one.engines[1].aio.propose(b"a=1"))
+        await asyncio.sleep(0)
+        with pytest.raises(RuntimeError, match="only one task"):
+            write._fut_waiter.add_done_callback(print, context=contextvars.copy_context())
+        assert (await write).value is None
+
+    asyncio.run(main())
+
+
+def test_a_coroutine_that_was_started_by_hand_can_be_handed_to_a_task_after_its_outcome(one):
+    """Libraries for eager tasks do so."""
+
+    class Started:
+        def __init__(self, coroutine):
+            self.coroutine, self.waiter = coroutine, coroutine.send(None)
+
+        def __await__(self):
+            yield self.waiter
+            with pytest.raises(StopIteration) as end:
+                self.coroutine.send(None)
+            return end.value.value
+
+    async def main():
+        write = Started(one.engines[1].aio.propose(b"a=1"))
+        await wait_until_async(write.waiter.done)
+        assert (await asyncio.wait_for(write, HANG_S)).value is None
+
+    asyncio.run(main())
+
+
+def test_tasks_that_stop_the_loop_do_not_strand_the_rest_of_their_batch(one, new_loop):
+    engine = one.engines[1]
+
+    async def write(number):
+        await engine.aio.propose(b"%d=x" % number, timeout=math.inf)
+        if number < 3:
+            raise KeyboardInterrupt
+
+    with contextlib.closing(new_loop()) as loop:
+        with stuck(one):
+            tasks = [loop.create_task(write(number)) for number in range(6)]
+            loop.run_until_complete(asyncio.sleep(0))
+        engine.propose(b"a=1")  # so all six have finished before the loop runs again
+        all_ended = asyncio.gather(*tasks, return_exceptions=True)
+        loop.call_later(HANG_S, all_ended.cancel)
+        while not all_ended.done():
+            with contextlib.suppress(KeyboardInterrupt):
+                loop.run_until_complete(asyncio.wait([all_ended]))
+        assert [type(ending) for ending in all_ended.result()] == [KeyboardInterrupt] * 3 + [type(None)] * 3
+
+
+def run_nested(awaitable):
+    """Run the loop from inside one of its tasks, as `nest_asyncio` allows in notebooks."""
+    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    left = len(loop._ready)
+    inner = asyncio.ensure_future(asyncio.wait_for(awaitable, HANG_S))
+    asyncio._leave_task(loop, task)
+    while not inner.done():
+        loop._run_once()
+    asyncio._enter_task(loop, task)
+    for _ in range(left):  # the outer iteration has counted its callbacks
+        loop.call_soon(int)
+    return inner.result()
+
+
+def test_a_resumed_task_can_run_the_loop_for_the_rest_of_its_batch_and_for_a_new_write(one):
+    engine, tasks = one.engines[1], []
+
+    async def write(number):
+        await engine.aio.propose(b"a=%d" % number)
+        if number == 0:
+            assert run_nested(asyncio.gather(*tasks[1:])) == [1, 2]
+            assert run_nested(engine.aio.propose(b"a=3")).value == b"2"
+        return number
+
+    async def main():
+        tasks.extend(await as_one_batch(engine, map(write, range(3))))
+        assert await asyncio.gather(*tasks) == [0, 1, 2]
+
+    asyncio.run(main())
+
+
+def test_writers_whose_outcomes_are_always_there_leave_the_loop_to_others(one, run):
+    engine, order = one.engines[1], []
+
+    async def write():
+        for _ in range(5):
+            await engine.aio.propose(b"a=1")
+            order.append("write")
+            engine.propose(b"a=2")  # meanwhile the other task's next write finishes
+
+    async def main():
+        writers = asyncio.gather(write(), write())
+        while not writers.done():
+            order.append("other")
+            await asyncio.sleep(0)
+        await writers
+
+    run(main())
+    assert "write write write" not in " ".join(order)
+
+
+def test_in_debug_mode_the_report_of_a_slow_callback_names_the_task(one, caplog):
+    async def write():
+        await one.engines[1].aio.propose(b"a=1")
+        caplog.clear()
+        asyncio.get_running_loop().slow_callback_duration = 0
+
+    async def main():
+        await asyncio.create_task(write(), name="the slow one")
+
+    with caplog.at_level(logging.WARNING, "asyncio"):
+        asyncio.run(main(), debug=True)
+    assert "the slow one" in next(record.getMessage() for record in caplog.records if record.name == "asyncio")
