@@ -1,7 +1,7 @@
 """`Answer`: the part of an `asyncio.Future` that a task uses. It stands in for one while a submission is pending.
 
-A future has the loop schedule each task that it wakes, which costs a fifth of a write. An `Answer` lets its inbox resume
-the task directly. It takes only that task's callback, so no other code may get it. Use only from the loop's thread.
+A future has the loop schedule each task that it wakes. An `Answer` lets its inbox resume the task directly, which
+costs less. It takes only that task's callback, so no other code may get it. Use only from the loop's thread.
 """
 
 cimport cython

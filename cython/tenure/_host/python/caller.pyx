@@ -122,7 +122,7 @@ cdef class Caller:
 cdef class AwaitedCall:
     """A call that is submitted when it is awaited.
 
-    It is no compiled coroutine, since asyncio's call graphs expect a Python frame of each coroutine.
+    It is no coroutine, so it cannot become a task's own. `python -m asyncio ps` fails on a compiled one in Python 3.14.
     """
 
     cdef Caller caller
