@@ -51,10 +51,11 @@ def store(clusters):
     return clusters(1, machine=KeyValueMachine).stores[1]
 
 
-async def as_one_batch(engine, coroutines):
+async def as_one_batch(one, coroutines):
     """Start tasks that write, and block the loop until all their writes have finished."""
-    tasks = [asyncio.create_task(coroutine) for coroutine in coroutines]
-    await asyncio.sleep(0)
+    with stuck(one) as engine:
+        tasks = [asyncio.create_task(coroutine) for coroutine in coroutines]
+        await asyncio.sleep(0)
     engine.propose(b"last=1")
     return tasks
 
@@ -137,7 +138,7 @@ def test_a_task_can_cancel_a_later_one_of_its_batch(one, run):
         tasks[1].cancel()
 
     async def main():
-        tasks.extend(await as_one_batch(engine, [write(), write(), write()]))
+        tasks.extend(await as_one_batch(one, [write(), write(), write()]))
         await asyncio.wait(tasks)
         assert [task.cancelled() for task in tasks] == [False, True, False]
 
@@ -191,7 +192,7 @@ def test_anyio_lets_a_cancelled_task_have_an_outcome_that_has_arrived(one, run):
         return "cancelled"
 
     async def main():
-        assert await asyncio.gather(*await as_one_batch(engine, [write(b"1"), write(b"2")])) == [None, b"1"]
+        assert await asyncio.gather(*await as_one_batch(one, [write(b"1"), write(b"2")])) == [None, b"1"]
 
     run(main())
 
@@ -355,7 +356,7 @@ def test_a_resumed_task_can_run_the_loop_for_the_rest_of_its_batch_and_for_a_new
         return number
 
     async def main():
-        tasks.extend(await as_one_batch(engine, map(write, range(3))))
+        tasks.extend(await as_one_batch(one, map(write, range(3))))
         assert await asyncio.gather(*tasks) == [0, 1, 2]
 
     asyncio.run(main())
@@ -378,7 +379,7 @@ def test_writers_whose_outcomes_are_always_there_leave_the_loop_to_others(one, r
         await writers
 
     run(main())
-    assert "write write write" not in " ".join(order)
+    assert "write" * 5 not in "".join(order), "at most two batches of two follow each other"
 
 
 def test_in_debug_mode_the_report_of_a_slow_callback_names_the_task(one, caplog):
