@@ -61,6 +61,10 @@ cdef class LoopInbox:
         self.is_retiring = True
         self.drain()
 
+    def abandon(self):
+        """Call after the loop has closed, from any thread."""
+        self.timer = None  # it refers to this inbox, whose descriptor would stay open until a garbage collection
+
     # ---- completions
 
     def drain(self):
