@@ -310,6 +310,22 @@ def test_a_coroutine_that_was_started_by_hand_can_be_handed_to_a_task_after_its_
     asyncio.run(main())
 
 
+@pytest.mark.parametrize("options", [{}, {"context": None}])
+def test_a_coroutine_that_is_driven_by_hand_needs_no_context_for_its_callback(one, options):
+    async def main():
+        write, own = one.engines[1].aio.propose(b"a=1"), contextvars.ContextVar("own")
+        seen = asyncio.get_running_loop().create_future()
+        waiter = write.send(None)
+        own.set("the driver's")
+        waiter.add_done_callback(lambda _: seen.set_result(own.get(None)), **options)
+        assert await asyncio.wait_for(seen, HANG_S) == "the driver's"
+        with pytest.raises(StopIteration) as end:
+            write.send(None)
+        assert end.value.value.value is None
+
+    asyncio.run(main())
+
+
 def test_tasks_that_stop_the_loop_do_not_strand_the_rest_of_their_batch(one, new_loop):
     engine = one.engines[1]
 

@@ -6,6 +6,8 @@ costs less. It takes only that task's callback, so no other code may get it. Use
 
 cimport cython
 
+from contextvars import copy_context
+
 
 @cython.final
 cdef class Answer:
@@ -21,7 +23,9 @@ cdef class Answer:
     def get_loop(self):
         return self.loop
 
-    def add_done_callback(self, callback, *, context):
+    def add_done_callback(self, callback, *, context=None):
+        if context is None:
+            context = copy_context()
         if self.is_done:
             self.loop.call_soon(callback, self, context=context)
         elif self.callback is None:
