@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from tenure._storage.directory import identity_of
 from tenure._storage.wal import WriteAheadLog
 from tenure.cli.app import app
-from tenure.engine._directory import members_file, swap
+from tenure.engine._directory import members_file, recovery, swap
 from tenure.engine._directory.members_file import Roster
 
 OLD = uuid.UUID("5f0c9d9e-7f6b-4f0e-9d5a-0c7c3f1c2b11")
@@ -92,7 +92,11 @@ ALONE = Roster.beginning(OLD, {2: "10.0.0.7:7101"})
 TWO = Roster.beginning(OLD, {1: "10.0.0.1:7101", 2: "10.0.0.7:7101"})
 
 
-@pytest.mark.parametrize("roster", [ALONE, TWO.with_entry(1, None, 2)], ids=["founded alone", "shrunk"])
+@pytest.mark.parametrize(
+    "roster",
+    [ALONE, TWO.with_entry(1, None, 2), Roster(OLD, (2,), entries=TWO.entries)],
+    ids=["founded alone", "shrunk", "its settings list another"],
+)
 @pytest.mark.parametrize(("given", "address"), [(None, "10.0.0.7:7101"), ("10.0.0.2:7101", "10.0.0.2:7101")])
 def test_a_lone_member_keeps_its_address_by_default(directory, roster, given, address):
     members_file.write(directory, roster)
@@ -114,6 +118,30 @@ def test_any_other_needs_an_address(directory, roster):
     done = recover(directory, UNDERSTOOD, address=None)
     assert (done.exit_code, "--address is required" in done.stderr) == (2, True)
     assert cluster_of(directory) == OLD
+
+
+def replace_by_member_5(directory):
+    """The host keeps the id 2 in its directory, but the address book knows it as 5."""
+    with WriteAheadLog(directory, OLD.bytes, 2) as log:
+        log.identify(5, 9)
+    members_file.write(directory, ALONE.with_entry(5, ALONE.addresses[2], 1).with_entry(2, None, 2))
+
+
+def test_a_lone_member_that_was_replaced_keeps_its_address_too(directory):
+    replace_by_member_5(directory)
+    assert recover(directory, UNDERSTOOD, address=None).exit_code == 0
+    assert members_file.read(directory).addresses == ALONE.addresses
+
+
+def test_a_removed_member_does_not_take_the_address_of_the_last_one(directory):
+    members_file.write(directory, TWO.with_entry(2, None, 2))
+    assert "--address is required" in recover(directory, UNDERSTOOD, address=None).stderr
+
+
+def test_a_lone_member_with_a_damaged_identity_keeps_its_address(directory):
+    members_file.write(directory, ALONE)
+    (directory / "identity").write_bytes(bytes((directory / "identity").stat().st_size))
+    assert recovery.lone_address(directory, 2) == ALONE.addresses[2]
 
 
 def test_an_interrupted_recovery_of_a_lone_member_needs_no_address_either(directory, monkeypatch):

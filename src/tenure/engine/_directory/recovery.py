@@ -162,8 +162,14 @@ def lone_address(directory: str | os.PathLike[str], member_id: int) -> str | Non
     roster = (recorded_roster(folder / BUILT) if pending(folder) else None) or recorded_roster(folder)
     if roster is None:
         return None
-    unlisted = {id for id in (*roster.base_voters, *roster.base_learners) if roster.entry(id) is None}
-    return roster.addresses.get(member_id) if unlisted | roster.addresses.keys() == {member_id} else None
+    with contextlib.suppress(StorageError):  # `owner` has decided what a damaged identity means
+        if identity := identity_of(folder):
+            member_id = identity[3]  # the group knows a replaced member by its new id
+    # The address book also has hosts that only the settings list. No change has given those an index.
+    added = {one.id for one in roster.entries if one.index}
+    removed = {one.id for one in roster.entries if one.index and one.address is None}
+    members = {*roster.base_voters, *roster.base_learners, *added} - removed
+    return roster.addresses.get(member_id) if members == {member_id} else None
 
 
 def owner(folder: Path) -> tuple[uuid.UUID, int]:
