@@ -256,9 +256,12 @@ def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> Non
     known = invitation.roster.entry(id)
     if id in invitation.belonging and id in invitation.members and invitation.members[id].peer == own.peer:
         if invitation.roster.base_voters == (id,):  # it would elect itself before it hears from the others
+            remedy = f"Run `tenure members remove {id}`, and join under an id that was never used"
+            if invitation.roster.share is None:  # one of several groups needs --join once it was recovered
+                remedy += ". Or start it without --join, and with all members in its settings"
             raise AlreadyMember(
-                f"member {id} has founded the cluster alone, so with --join its empty directory would found another: "
-                "list all members in its settings instead, or join under an id that was never used",
+                f"member {id} has founded the cluster alone, so with --join its empty directory would found another. "
+                f"{remedy}",
                 id=id,
             )
         return

@@ -17,6 +17,7 @@ from tenure.cli.join import Joiner, invitation_json, invite, joining_settings
 from tenure.engine._directory import members_file
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.members_file import Roster
+from tenure.engine._directory.share import Share
 from tenure.errors import (
     AlreadyMember,
     ChangeInProgress,
@@ -145,9 +146,17 @@ def test_a_member_that_lost_its_directory_is_invited_under_its_old_id(cluster, t
 def test_a_sole_founder_that_lost_its_directory_is_refused(cluster, tmp_path):
     roster = Roster.beginning(cluster_uuid("shop"), PEERS)
     members_file.write(cluster.settings.directory, dataclasses.replace(roster, base_voters=(3,)), sync=False)
-    with pytest.raises(AlreadyMember, match="would found another: list all members in its settings"):
+    with pytest.raises(AlreadyMember, match=r"members remove 3`.* never used.* without --join, and with all members"):
         newcomer(tmp_path, cluster.admin, member_id=3, peer=PEERS[3])
     assert newcomer(tmp_path, cluster.admin, member_id=2, peer=PEERS[2])[0].member_id == 2
+
+
+def test_the_sole_founder_of_one_of_several_groups_is_told_only_to_take_a_new_id():
+    """If that group was recovered, a start without --join is refused too."""
+    roster = Roster(uuid.uuid4(), (1,), share=Share(0, 2))
+    members = {id: MemberAddresses(peer) for id, peer in PEERS.items()}
+    with pytest.raises(AlreadyMember, match=r"members remove 1`, and join under an id that was never used$"):
+        join.check_newcomer(join.Invitation("shop", roster, members, frozenset(PEERS), {}), 1, members[1])
 
 
 def test_an_empty_directory_is_refused_under_an_id_that_was_used(cluster, tmp_path):
