@@ -326,6 +326,24 @@ def test_a_coroutine_that_is_driven_by_hand_needs_no_context_for_its_callback(on
     asyncio.run(main())
 
 
+@pytest.mark.parametrize(
+    "wait",
+    [lambda waiter: waiter, lambda waiter: asyncio.wait([waiter], timeout=HANG_S, return_when=asyncio.FIRST_EXCEPTION)],
+    ids=["await", "asyncio.wait"],
+)
+def test_a_driver_can_wait_for_what_the_coroutine_has_yielded(one, wait):
+    async def main():
+        write = one.engines[1].aio.propose(b"a=1")
+        waiter = write.send(None)
+        await wait(waiter)
+        assert waiter.done()
+        with pytest.raises(StopIteration) as end:
+            write.send(None)
+        assert end.value.value.index > 0
+
+    asyncio.run(main())
+
+
 def test_tasks_that_stop_the_loop_do_not_strand_the_rest_of_their_batch(one, new_loop):
     engine = one.engines[1]
 

@@ -33,6 +33,23 @@ cdef class Answer:
         else:
             raise RuntimeError("only one task can wait for this call: add the callback to that task")
 
+    def remove_done_callback(self, callback):
+        if self.callback is None or self.callback != callback:
+            return 0
+        self.callback = self.context = None
+        return 1
+
+    def __await__(self):
+        """For code that drives a coroutine by hand, and waits for what that has yielded."""
+        if not self.is_done:
+            self._asyncio_future_blocking = True
+            yield self
+        self.result()
+
+    def exception(self):
+        """Always None, since the coroutine raises a call's error. Raises if the wait was cancelled."""
+        self.result()
+
     def done(self):
         return self.is_done
 
