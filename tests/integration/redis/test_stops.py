@@ -59,7 +59,9 @@ def members(tmp_path, network, io_threads):
 def stopping(members, member, wire):
     """Keep the member stopping during the block, by a write of `wire` whose answer is held up."""
     members.network.cut((members.leader().id, member.id))
-    begin(member, wire, "INCR under-way")
+    wire.pipeline("INCR under-way")
+    with Wire(members.leader().port) as operator:  # a stop does not wait for a write that an I/O thread still has
+        wait_until(lambda: operator.call("EXISTS", "under-way") == 1)
     with ThreadPoolExecutor(1) as pool:
         stop = pool.submit(member.close, at_once=False)
         try:
