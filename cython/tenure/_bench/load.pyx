@@ -48,8 +48,8 @@ import tenure._redis.commands.strings  # no-cython-lint: the command is in the t
 cdef extern from "tenure/_bench/ordered_map.hpp" namespace "tenure" nogil:
     int64_t fill_ordered_map_ns(const char* keys, size_t count, size_t key_bytes, size_t value_bytes) noexcept
 
-READ = SUBMIT_READ
-WRITE = SUBMIT_PROPOSE
+LOAD_READ = SUBMIT_READ
+LOAD_WRITE = SUBMIT_PROPOSE
 
 cdef enum:
     MAX_CALLERS = 4096
@@ -472,3 +472,8 @@ def clock_loop_ns(int64_t count) -> tuple[int, int]:
             held += clock_now_ns() > 0
         end_ns = clock_monotonic_ns()
     return end_ns - begin_ns, held
+
+
+# The names under which Python imports these.
+READ = LOAD_READ
+WRITE = LOAD_WRITE

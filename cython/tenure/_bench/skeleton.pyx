@@ -58,8 +58,8 @@ cdef enum:
     CHECK_NS = 100000000             # how often a caller checks for a failure
     WAKEUP_TOKEN = 0                # peer i has the token i + 1
 
-READ = FRAME_READ
-WRITE = FRAME_WRITE
+SKELETON_READ = FRAME_READ
+SKELETON_WRITE = FRAME_WRITE
 
 
 # ------------------------------------------------------------------------------------------------------- the log writer
@@ -443,3 +443,8 @@ cdef class SkeletonHost:
         """End the threads; may be repeated. The descriptors stay open."""
         with nogil:
             self.stop()
+
+
+# The names under which Python imports these.
+READ = SKELETON_READ
+WRITE = SKELETON_WRITE

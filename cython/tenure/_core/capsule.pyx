@@ -52,36 +52,36 @@ cdef ReadHandle handle_of(object source):
     return source._read_handle()
 
 
-cdef tenure_fence* fence_from_object(object source) except NULL:
+cdef tenure_fence* api_from_object(object source) except NULL:
     cdef ReadHandle owner = handle_of(source)
     return <tenure_fence*>retain(owner.handle)
 
 
-cdef tenure_fence* fence_retain(tenure_fence* handle) noexcept nogil:
+cdef tenure_fence* api_retain(tenure_fence* handle) noexcept nogil:
     return <tenure_fence*>retain(<Handle*>handle)
 
 
-cdef void fence_release(tenure_fence* handle) noexcept nogil:
+cdef void api_release(tenure_fence* handle) noexcept nogil:
     release(<Handle*>handle)
 
 
-cdef int64_t fence_try_lease_read(tenure_fence* handle) noexcept nogil:
+cdef int64_t api_try_lease_read(tenure_fence* handle) noexcept nogil:
     return try_lease_read(<Handle*>handle)
 
 
-cdef int64_t fence_try_local_read(tenure_fence* handle) noexcept nogil:
+cdef int64_t api_try_local_read(tenure_fence* handle) noexcept nogil:
     return try_local_read(<Handle*>handle)
 
 
-cdef int64_t fence_applied_index(tenure_fence* handle) noexcept nogil:
+cdef int64_t api_applied_index(tenure_fence* handle) noexcept nogil:
     return applied_index(<Handle*>handle)
 
 
-cdef int64_t fence_lease_remaining_ns(tenure_fence* handle) noexcept nogil:
+cdef int64_t api_lease_remaining_ns(tenure_fence* handle) noexcept nogil:
     return lease_remaining_ns(<Handle*>handle)
 
 
-cdef int64_t fence_try_get(
+cdef int64_t api_try_get(
         tenure_fence* handle, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
 ) noexcept nogil:
     return try_get(<Handle*>handle, key, key_size, max_age_ns, buffer, capacity)
@@ -90,13 +90,13 @@ cdef int64_t fence_try_get(
 cdef tenure_capi table
 table.version = TENURE_CAPI_VERSION
 table.size_bytes = sizeof(tenure_capi)
-table.fence_from_object = fence_from_object
-table.fence_retain = fence_retain
-table.fence_release = fence_release
-table.fence_try_lease_read = fence_try_lease_read
-table.fence_applied_index = fence_applied_index
-table.fence_lease_remaining_ns = fence_lease_remaining_ns
-table.fence_try_get = fence_try_get
-table.fence_try_local_read = fence_try_local_read
+table.fence_from_object = api_from_object
+table.fence_retain = api_retain
+table.fence_release = api_release
+table.fence_try_lease_read = api_try_lease_read
+table.fence_applied_index = api_applied_index
+table.fence_lease_remaining_ns = api_lease_remaining_ns
+table.fence_try_get = api_try_get
+table.fence_try_local_read = api_try_local_read
 
 api = PyCapsule_New(&table, TENURE_CAPI_NAME, NULL)

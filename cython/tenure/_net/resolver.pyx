@@ -41,7 +41,7 @@ cdef void look_up(Lookup* lookup) noexcept nogil:
     freeaddrinfo(found)
 
 
-cdef void leave(Resolver* resolver) noexcept nogil:
+cdef void drop_resolver_owner(Resolver* resolver) noexcept nogil:
     cdef void* left
     # acq_rel: the other owner's last use happens before the memory is freed
     if resolver.owners.fetch_sub(1, memory_order_acq_rel) != 1:
@@ -66,7 +66,7 @@ cdef void* resolver_body(void* argument) noexcept nogil:
         queue_push(&resolver.answered, lookup)      # holds all that are under way: never full
         loop_wakeup_notify(&resolver.loop)
     wakeup_notify(&resolver.ended)
-    leave(resolver)
+    drop_resolver_owner(resolver)
     return NULL
 
 
@@ -83,7 +83,7 @@ cdef Resolver* resolver_start() noexcept nogil:
         if thread_start(&resolver.thread, b"tenure-names", 0, resolver_body, resolver) == 0:
             return resolver
     resolver.owners.store(1, memory_order_relaxed)  # relaxed: there is no thread
-    leave(resolver)
+    drop_resolver_owner(resolver)
     return NULL
 
 
@@ -132,4 +132,4 @@ cdef void resolver_stop(Resolver* resolver) noexcept nogil:
         pthread_join(resolver.thread, NULL)
     else:
         pthread_detach(resolver.thread)
-    leave(resolver)
+    drop_resolver_owner(resolver)

@@ -137,7 +137,7 @@ cdef int32_t voters_moved(const Configuration* a, const Configuration* b) noexce
 
 # --------------------------------------------------------------------------------------------------------------- changes
 
-cdef void begin(Changed* into, const Configuration* c) noexcept nogil:
+cdef void begin_change(Changed* into, const Configuration* c) noexcept nogil:
     memset(into, 0, sizeof(Changed))
     into.configuration = c[0]
 
@@ -207,7 +207,7 @@ cdef int change_simple(
     cdef int code
     if is_joint(c):
         return ERR_SIMPLE_IN_JOINT
-    begin(into, c)
+    begin_change(into, c)
     code = work_through(into, changes, count)
     if code == OK and voters_moved(c, &into.configuration) > 1:
         code = ERR_NEEDS_JOINT
@@ -222,7 +222,7 @@ cdef int change_enter_joint(
         return ERR_ALREADY_JOINT
     if c.voters_count == 0:
         return ERR_JOINT_WITHOUT_VOTERS
-    begin(into, c)
+    begin_change(into, c)
     for i in range(c.voters_count):
         joint.outgoing[i] = c.voters[i]
     joint.outgoing_count = c.voters_count
@@ -235,7 +235,7 @@ cdef int change_leave_joint(const Configuration* c, Changed* into) noexcept nogi
     cdef int32_t i
     if not is_joint(c):
         return ERR_NOT_JOINT
-    begin(into, c)
+    begin_change(into, c)
     for i in range(c.learners_next_count):
         if not put(final.learners, &final.learners_count, c.learners_next[i]):
             return ERR_TOO_MANY_MEMBERS

@@ -32,7 +32,7 @@ from tenure._raft.types cimport (
 
 cdef enum:
     VERSION = 1
-    HEADER_BYTES = 4
+    CHANGE_HEADER_BYTES = 4
     CHANGE_BYTES = 12
 
 
@@ -68,7 +68,7 @@ cdef int conf_change_check(const ConfChange* change) noexcept nogil:
 
 cdef Blob* conf_change_encode(const ConfChange* change, int* code) noexcept nogil:
     cdef const MemberChange* each
-    cdef uint32_t size = HEADER_BYTES
+    cdef uint32_t size = CHANGE_HEADER_BYTES
     cdef Blob* blob
     cdef Vec[char] out
     cdef int32_t i
@@ -110,13 +110,13 @@ cdef int conf_change_decode(const Entry* entry, ConfChange* into) noexcept nogil
         return conf_change_check(into)
     at = entry.data.bytes()
     end = at + entry.data.size
-    if end - at < HEADER_BYTES or at[0] != VERSION:
+    if end - at < CHANGE_HEADER_BYTES or at[0] != VERSION:
         return ERR_BAD_CHANGE
     into.transition = <uint8_t>at[1]
     into.count = <int32_t>get_number(at + 2, 2)
     if into.count == 0 or into.count > MAX_CHANGES:
         return ERR_BAD_CHANGE
-    at += HEADER_BYTES
+    at += CHANGE_HEADER_BYTES
     for i in range(into.count):
         if end - at < CHANGE_BYTES or at[9] != 0:
             return ERR_BAD_CHANGE

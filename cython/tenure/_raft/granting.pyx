@@ -193,7 +193,7 @@ cdef int64_t length_now(Raft* r, const Progress* p, const Given* g) noexcept nog
     return min(r.config.grant_ns, left_ns)
 
 
-cdef Given* begin(Raft* r, Given* g, const Message* m) noexcept nogil:
+cdef Given* begin_grant(Raft* r, Given* g, const Message* m) noexcept nogil:
     """Make commits wait for the follower that requests a grant in `m`, so that it can catch up. Returns its record.
 
     The result is null if out of memory. The wait ends after one heartbeat, unless the sender gets a grant.
@@ -223,7 +223,7 @@ cdef void on_request(Raft* r, Progress* p, Given* g, const Message* m) noexcept 
         # Ignore the request of a peer that would need more than one round trip to catch up.
         if p.state != REPLICATE or p.next <= r.log.committed:
             return
-        g = begin(r, g, m)
+        g = begin_grant(r, g, m)
     if g == NULL or (g.received < r.log.committed and guard_on(r.config.guards_off, GUARD_GRANT_RECEIVED)):
         return
     if g.clock_ns != 0 and not g.recalled and r.now_ns - g.given_ns < beat_ns(r) // 2:

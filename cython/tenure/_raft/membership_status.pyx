@@ -38,7 +38,7 @@ from tenure._raft.types cimport (
 )
 
 cdef enum:
-    HEADER_BYTES = 12
+    FOUNDING_HEADER_BYTES = 12
 
 
 cdef bint raft_is_founding(const Raft* r) noexcept nogil:
@@ -179,7 +179,7 @@ cdef uint64_t founders_digest(const Configuration* c) noexcept nogil:
 cdef Blob* founding_encode(uint64_t nonce, const Configuration* founders) noexcept nogil:
     cdef uint16_t counts[2]
     cdef Vec[char] out
-    cdef Blob* blob = blob_begin(&out, HEADER_BYTES + 8 * (founders.voters_count + founders.learners_count))
+    cdef Blob* blob = blob_begin(&out, FOUNDING_HEADER_BYTES + 8 * (founders.voters_count + founders.learners_count))
     if blob == NULL:
         return NULL
     counts[0] = <uint16_t>founders.voters_count
@@ -195,20 +195,20 @@ cdef int founding_decode(const Entry* entry, uint64_t* nonce, Configuration* fou
     cdef uint16_t counts[2]
     cdef const char* at
     memset(founders, 0, sizeof(Configuration))
-    if entry.kind != ENTRY_FOUNDING or entry.data == NULL or entry.data.size < HEADER_BYTES:
+    if entry.kind != ENTRY_FOUNDING or entry.data == NULL or entry.data.size < FOUNDING_HEADER_BYTES:
         return ERR_BAD_CHANGE
     at = entry.data.bytes()
     memcpy(counts, at + 8, 4)
     if counts[0] == 0 or counts[0] > MAX_MEMBERS or counts[1] > MAX_MEMBERS:
         return ERR_BAD_CHANGE
-    if entry.data.size != <uint32_t>(HEADER_BYTES + 8 * (counts[0] + counts[1])):
+    if entry.data.size != <uint32_t>(FOUNDING_HEADER_BYTES + 8 * (counts[0] + counts[1])):
         return ERR_BAD_CHANGE
     if nonce != NULL:
         memcpy(nonce, at, 8)
     founders.voters_count = counts[0]
     founders.learners_count = counts[1]
-    memcpy(founders.voters, at + HEADER_BYTES, 8 * <size_t>counts[0])
-    memcpy(founders.learners, at + HEADER_BYTES + 8 * counts[0], 8 * <size_t>counts[1])
+    memcpy(founders.voters, at + FOUNDING_HEADER_BYTES, 8 * <size_t>counts[0])
+    memcpy(founders.learners, at + FOUNDING_HEADER_BYTES + 8 * counts[0], 8 * <size_t>counts[1])
     return OK if configuration_is_sane(founders) else ERR_BAD_CHANGE
 
 

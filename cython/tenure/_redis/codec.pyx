@@ -15,7 +15,7 @@ from tenure._store.tree.node cimport Key
 import tenure._redis.commands.every  # no-cython-lint: the import fills the command table
 
 cdef enum:
-    FEW = 8
+    ARGUMENTS_ON_STACK = 8
     DEEPEST = 64                # the maximum nesting depth of a reply
 
 
@@ -27,10 +27,10 @@ def encode(arguments, uint32_t database=0, int32_t protocol=3) -> bytes:
     """Encode a command as a request. `arguments` begins with the command's name, and all of them are bytes."""
     cdef list words = list(arguments)
     cdef uint32_t count = <uint32_t>len(words), i
-    cdef Key few[FEW]
+    cdef Key few[ARGUMENTS_ON_STACK]
     cdef Key* keys = few
     cdef bytes word, request
-    if count > FEW:
+    if count > ARGUMENTS_ON_STACK:
         keys = <Key*>malloc(count * sizeof(Key))
     if keys == NULL:
         raise MemoryError("no memory for a request")
@@ -50,12 +50,12 @@ def encode(arguments, uint32_t database=0, int32_t protocol=3) -> bytes:
             free(keys)
 
 
-cdef struct Cursor:
+cdef struct ReplyCursor:
     const char* at
     const char* end
 
 
-cdef bytes take_line(Cursor* p):
+cdef bytes take_line(ReplyCursor* p):
     cdef const char* begin = p.at
     while p.at + 1 < p.end:
         if p.at[0] == c"\r" and p.at[1] == c"\n":
@@ -65,7 +65,7 @@ cdef bytes take_line(Cursor* p):
     raise ValueError("not a whole reply")
 
 
-cdef object take(Cursor* p, int depth):
+cdef object take_reply(ReplyCursor* p, int depth):
     cdef char kind
     cdef Py_ssize_t size
     cdef const char* begin
@@ -96,22 +96,22 @@ cdef object take(Cursor* p, int depth):
         p.at += size + 2
         return begin[:size] if kind == c"$" else begin[4:size]      # a verbatim string begins with "txt:"
     if kind == c"*" or kind == c"~" or kind == c">":
-        return [take(p, depth + 1) for _ in range(size)]
+        return [take_reply(p, depth + 1) for _ in range(size)]
     if kind == c"%":
         found = {}
         for _ in range(size):
-            key = take(p, depth + 1)
-            found[key] = take(p, depth + 1)
+            key = take_reply(p, depth + 1)
+            found[key] = take_reply(p, depth + 1)
         return found
     raise ValueError("not a reply")
 
 
 def decode(bytes reply not None) -> object:
     """Decode a reply to a number, bytes, None, a list or a dict. An error inside an array becomes an element."""
-    cdef Cursor p
+    cdef ReplyCursor p
     p.at = reply
     p.end = p.at + len(reply)
-    said = take(&p, 0)
+    said = take_reply(&p, 0)
     if p.at != p.end:
         raise ValueError("more than a reply")
     if isinstance(said, ReplyError):

@@ -13,7 +13,7 @@ from tenure._redis.call cimport (
 
 cdef enum:
     NAME_BYTES = 64
-    SLOTS = 2048                # of the index; at most half of them are used
+    INDEX_SLOTS = 2048                # of the index; at most half of them are used
 
 FLAG_NAMES = {
     FLAG_WRITE: "write", FLAG_READ: "readonly", FLAG_GROWS: "denyoom", FLAG_MANY: "many", FLAG_BLOCKING: "blocking",
@@ -30,28 +30,28 @@ GROUP_NAMES = (
 
 cdef Vec[Command] table
 memset(&table, 0, sizeof(table))
-cdef uint16_t slots[SLOTS]      # a row's position plus one, or 0; collisions take the next free slot
+cdef uint16_t slots[INDEX_SLOTS]      # a row's position plus one, or 0; collisions take the next free slot
 
 
-cdef inline uint32_t slot_of(const char* name) noexcept nogil:
+cdef inline uint32_t index_slot_of(const char* name) noexcept nogil:
     """The slot that holds this name, or the free one where it belongs."""
     cdef uint32_t slot = 0
     cdef const char* letter = name
     while letter[0]:
         slot = slot * 31 + <unsigned char>letter[0]
         letter += 1
-    slot &= SLOTS - 1
+    slot &= INDEX_SLOTS - 1
     while slots[slot] and strcmp(table.data[slots[slot] - 1].name, name) != 0:
-        slot = (slot + 1) & (SLOTS - 1)
+        slot = (slot + 1) & (INDEX_SLOTS - 1)
     return slot
 
 
 cdef void index_row(uint32_t at) noexcept nogil:
     """Call after inserting a row at this position, which moves the later rows."""
     cdef uint32_t i
-    for i in range(<uint32_t>SLOTS):
+    for i in range(<uint32_t>INDEX_SLOTS):
         slots[i] += slots[i] > at
-    slots[slot_of(table.data[at].name)] = <uint16_t>(at + 1)
+    slots[index_slot_of(table.data[at].name)] = <uint16_t>(at + 1)
 
 
 cdef uint32_t position_of(const char* name) noexcept nogil:
@@ -84,7 +84,7 @@ cdef int declare(
     row.last_key = last_key
     row.key_step = key_step
     row.group = group
-    if table.size >= SLOTS // 2 or not table.insert(at, row):
+    if table.size >= INDEX_SLOTS // 2 or not table.insert(at, row):
         raise MemoryError("no room in the table of commands")
     index_row(at)
     return 0
@@ -111,7 +111,7 @@ cdef inline const Command* exactly(const char* name, uint32_t size) noexcept nog
     cdef uint32_t at
     if strlen(name) != size:
         return NULL             # no command's name contains a zero byte
-    at = slots[slot_of(name)]
+    at = slots[index_slot_of(name)]
     return &table.data[at - 1] if at else NULL
 
 

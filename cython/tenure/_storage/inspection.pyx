@@ -40,7 +40,7 @@ WHAT = {
 }
 
 
-cdef tuple ids(const char* at, size_t count):
+cdef tuple stored_ids(const char* at, size_t count):
     cdef uint64_t member
     found = []
     for _ in range(count):
@@ -60,7 +60,7 @@ cdef object snapshot_value(const char* at, uint32_t size):
     for i in range(4):
         if size < 8 * <uint32_t> head.counts[i]:
             return None
-        members.append(ids(at, head.counts[i]))
+        members.append(stored_ids(at, head.counts[i]))
         at += 8 * head.counts[i]
         size -= 8 * head.counts[i]
     return records.Snapshot(head.index, head.term, *members, bool(head.auto_leave)) if size == 0 else None

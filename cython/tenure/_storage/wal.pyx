@@ -857,7 +857,7 @@ cdef class WriteAheadLog:
         self.close()
 
 
-def crc32c(data, uint32_t seed=0, *, bint portable=False) -> int:
+def crc32c_of(data, uint32_t seed=0, *, bint portable=False) -> int:
     """Returns the format's checksum of a bytes-like object. With `portable`, it uses tables instead of the processor."""
     cdef Py_buffer view     # a typed memoryview would triple this module's compile time
     cdef uint32_t checksum
@@ -865,3 +865,7 @@ def crc32c(data, uint32_t seed=0, *, bint portable=False) -> int:
     checksum = crc32c_portable(seed, view.buf, view.len) if portable else native_crc32c(seed, view.buf, view.len)
     PyBuffer_Release(&view)
     return checksum
+
+
+# The names under which Python imports these.
+crc32c = crc32c_of

@@ -296,7 +296,7 @@ cdef int resume_deduplicated(Store* s, Vec[char]* answer, bint give_up) noexcept
     return end_request(s, &s.dedup, resume_in(s, answer, give_up), answer, s.dedup.repeated and not give_up)
 
 
-def encode(uint64_t session, uint64_t number, uint64_t below, bytes request not None) -> bytes:
+def encode_deduplicated(uint64_t session, uint64_t number, uint64_t below, bytes request not None) -> bytes:
     """Prepend the deduplication header. The client knows the outcomes of all its requests numbered under `below`."""
     cdef char head[MAX_HEAD_BYTES]
     cdef uint32_t size = dedup_head(head, session, number, below, False)
@@ -306,9 +306,9 @@ def encode(uint64_t session, uint64_t number, uint64_t below, bytes request not 
 
 
 def encode_for_client(uint64_t session, uint64_t number, uint64_t below, bytes request not None) -> bytes:
-    """Like `encode`, with a digest of the request in its number. A different request with this number is then refused."""
+    """Like `encode_deduplicated`, with a digest of the request in its number. A different request with this number is then refused."""
     cdef uint64_t digest = digest_bytes(request, len(request), 0)
-    return encode(session, number_for_client(number, digest), number_for_client(below, 0), request)
+    return encode_deduplicated(session, number_for_client(number, digest), number_for_client(below, 0), request)
 
 
 def in_lane(uint64_t number, uint64_t lane) -> int:
@@ -316,9 +316,13 @@ def in_lane(uint64_t number, uint64_t lane) -> int:
     return number_in_lane(number, lane)
 
 
-cdef Language language
-memset(&language, 0, sizeof(language))
-language.evaluate = evaluate_deduplicated
-language.resume = resume_deduplicated
-language.while_paused = answer_while_paused
-add_language(LANGUAGE_DEDUPLICATED, &language)
+cdef Language deduplication_language
+memset(&deduplication_language, 0, sizeof(deduplication_language))
+deduplication_language.evaluate = evaluate_deduplicated
+deduplication_language.resume = resume_deduplicated
+deduplication_language.while_paused = answer_while_paused
+add_language(LANGUAGE_DEDUPLICATED, &deduplication_language)
+
+
+# The names under which Python imports these.
+encode = encode_deduplicated

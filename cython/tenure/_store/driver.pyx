@@ -44,9 +44,9 @@ from tenure._store.views.journal cimport journal_announce, journal_restart
 from tenure._store.views.reading cimport View, is_ours, key_of
 
 cdef enum:
-    CHUNK_BYTES = 1 << 20
+    DUMP_CHUNK_BYTES = 1 << 20
 
-DONE = <int>EVALUATION_DONE
+REQUEST_DONE = <int>EVALUATION_DONE
 BLOCKED = <int>EVALUATION_BLOCKED
 MALFORMED = <int>EVALUATION_MALFORMED
 NO_MEMORY = <int>EVALUATION_NO_MEMORY
@@ -256,7 +256,7 @@ cdef class Driver:
 
     def dump(self, index: int | None = None) -> Chunks:
         """Dump the committed state in chunks of about a megabyte. `index` replaces the log index that the dump records."""
-        cdef Chunks chunks = chunks_of(self.store, CHUNK_BYTES)
+        cdef Chunks chunks = chunks_of(self.store, DUMP_CHUNK_BYTES)
         if index is not None:
             chunks.dump.hold.root.index = index
         return chunks
@@ -327,3 +327,7 @@ cdef class Driver:
         cdef Key first
         key_of(prefix, &first)
         return has_ttl_in(self.store, 0, first) or has_ttl_in(self.store, field_ends_of(0), first)
+
+
+# The names under which Python imports these.
+DONE = REQUEST_DONE

@@ -21,7 +21,7 @@ from tenure._store.host_driver import HostDriver
 
 cdef enum:
     COUNTER_BITS = 16           # `last_commit_ts` shifts the time in milliseconds left by this many bits
-    CHUNK_BYTES = 1 << 16
+    FIRST_STORE_CHUNK_BYTES = 1 << 16
     # The highest value of `read`'s argument `basis`. It means that the reader has just run a command through the group,
     # which confirmed what has expired.
     SETTLED = 2
@@ -138,7 +138,7 @@ cdef class EarlierMachine(NativeMachine):
         self.dumped = self.dump()
         self.dumped_to = 0
 
-    def read_dump(self, size_t goal_bytes=CHUNK_BYTES) -> bytes:
+    def read_dump(self, size_t goal_bytes=FIRST_STORE_CHUNK_BYTES) -> bytes:
         """Return the next chunk of the open dump. An empty chunk marks the end, and closes the dump."""
         if self.dumped is None:
             raise RuntimeError("no dump is open")
@@ -165,7 +165,7 @@ cdef class EarlierMachine(NativeMachine):
         try:
             with nogil:
                 while code == MACHINE_OK:
-                    code = self.machine.dump_read(dump, &out, CHUNK_BYTES)
+                    code = self.machine.dump_read(dump, &out, FIRST_STORE_CHUNK_BYTES)
             if code != MACHINE_END:
                 raise MemoryError("no memory for a dump")
             return PyBytes_FromStringAndSize(out.data, out.size)

@@ -127,7 +127,7 @@ cdef bint find_answer(const Store* s, uint64_t holder, uint64_t* token, bint* is
     return item != NULL
 
 
-cdef bint keep_answer(Store* s, uint64_t holder, uint64_t token, bint is_dismissed) noexcept nogil:
+cdef bint keep_lock_answer(Store* s, uint64_t holder, uint64_t token, bint is_dismissed) noexcept nogil:
     cdef char name[ANSWER_KEY_BYTES]
     cdef uint64_t[2] stored = [token, 0]
     cdef Key value
@@ -249,7 +249,7 @@ cdef int evaluate_lock(
         fits = drop_key(&s.head, OWN_DATABASE, key) if kind == LOCK_GIVE_BACK else set_end(&s.head, OWN_DATABASE, key, end_ms)
     elif kind == LOCK_TAKE:
         code = wait_for(s, ticket, key, holder, timeout_ms, note)
-    if is_repetition and code == EVALUATION_DONE and not (fits and keep_answer(s, holder, token, is_dismissed)):
+    if is_repetition and code == EVALUATION_DONE and not (fits and keep_lock_answer(s, holder, token, is_dismissed)):
         store_undo(s, &before)
         return EVALUATION_NO_MEMORY
     if code == EVALUATION_DONE:
@@ -257,10 +257,10 @@ cdef int evaluate_lock(
     return code if fits else EVALUATION_NO_MEMORY
 
 
-cdef Language language
-memset(&language, 0, sizeof(language))
-language.evaluate = evaluate_lock
-add_language(LANGUAGE_LOCK, &language)
+cdef Language lock_language
+memset(&lock_language, 0, sizeof(lock_language))
+lock_language.evaluate = evaluate_lock
+add_language(LANGUAGE_LOCK, &lock_language)
 
 
 # ------------------------------------------------------------------------------------------------------------- Python
@@ -273,7 +273,7 @@ FREE = LOCK_FREE
 FOR_EVER_MS = <uint64_t>LONGEST_MS
 
 
-def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, uint64_t timeout_ms=0,
+def encode_lock_request(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, uint64_t timeout_ms=0,
            bytes note not None=b"") -> bytes:
     """Encode a lock request. Raises ValueError if the name or the note is too long."""
     cdef char head[MAX_NAME + MAX_NOTE + 8 * NUMBER_BYTES]
@@ -303,7 +303,7 @@ def kind_of(bytes request not None) -> int:
     return request[1] if len(request) > 1 and request[0] == LANGUAGE_LOCK else 0
 
 
-def decode(bytes answer not None) -> int:
+def decode_lock_answer(bytes answer not None) -> int:
     """Decode an answer into the lock's token; 0 if the caller does not hold the lock."""
     cdef Reader r
     r.at = answer
@@ -313,3 +313,8 @@ def decode(bytes answer not None) -> int:
     if r.bad or r.at != r.end:
         raise ValueError("not the answer to a lock's request")
     return token
+
+
+# The names under which Python imports these.
+encode = encode_lock_request
+decode = decode_lock_answer

@@ -35,7 +35,7 @@ class StoreFull(Exception):
     """The store has no memory for a change."""
 
 
-cdef Key key_of(bytes data):
+cdef Key as_key(bytes data):
     cdef Key key
     key.bytes = data
     key.size = <uint32_t>len(data)
@@ -105,28 +105,28 @@ cdef class StoreDriver:
         return 0
 
     def string(self, uint32_t database, bytes key not None, bytes value not None, int64_t end_ms=0) -> None:
-        self.check(put_string(&self.store.head, database, key_of(key), end_ms, key_of(value)))
+        self.check(put_string(&self.store.head, database, as_key(key), end_ms, as_key(value)))
 
     def drop(self, uint32_t database, bytes key not None) -> None:
-        self.check(drop_key(&self.store.head, database, key_of(key)))
+        self.check(drop_key(&self.store.head, database, as_key(key)))
 
     def end(self, uint32_t database, bytes key not None, int64_t end_ms) -> None:
-        self.check(set_end(&self.store.head, database, key_of(key), end_ms))
+        self.check(set_end(&self.store.head, database, as_key(key), end_ms))
 
     def splice(self, uint32_t database, bytes key not None, uint64_t at, uint64_t gone, bytes value not None) -> None:
-        self.check(splice_string(&self.store.head, database, key_of(key), at, gone, key_of(value)))
+        self.check(splice_string(&self.store.head, database, as_key(key), at, gone, as_key(value)))
 
     def element(self, uint32_t database, bytes key not None, uint32_t type, bytes element not None, bytes value=b"") -> None:
-        self.check(put_element(&self.store.head, database, key_of(key), type, key_of(element), key_of(value)))
+        self.check(put_element(&self.store.head, database, as_key(key), type, as_key(element), as_key(value)))
 
     def lose(self, uint32_t database, bytes key not None, bytes element not None) -> None:
-        self.check(drop_element(&self.store.head, database, key_of(key), key_of(element)))
+        self.check(drop_element(&self.store.head, database, as_key(key), as_key(element)))
 
     def move(self, uint32_t database, bytes key not None, uint32_t to_database, bytes to not None) -> None:
-        self.check(move_key(&self.store.head, database, key_of(key), to_database, key_of(to)))
+        self.check(move_key(&self.store.head, database, as_key(key), to_database, as_key(to)))
 
     def copy(self, uint32_t database, bytes key not None, uint32_t to_database, bytes to not None) -> None:
-        self.check(copy_key(&self.store.head, database, key_of(key), to_database, key_of(to)))
+        self.check(copy_key(&self.store.head, database, as_key(key), to_database, as_key(to)))
 
     def flush(self, uint32_t database) -> None:
         self.check(flush_database(&self.store.head, database))
@@ -139,12 +139,12 @@ cdef class StoreDriver:
         self.check(move_date(&self.store.head, offset_ms))
 
     def message(self, uint32_t kind, bytes channel not None, bytes text not None) -> None:
-        self.check(put_message(&self.store.head, kind, key_of(channel), key_of(text)))
+        self.check(put_message(&self.store.head, kind, as_key(channel), as_key(text)))
 
     def live(self, uint32_t database, bytes key not None) -> object:
         """Return a key's value, including uncommitted changes; None if the key is missing or has expired."""
         cdef bint done
-        cdef Item* item = store_key(self.store, database, key_of(key), &done)
+        cdef Item* item = store_key(self.store, database, as_key(key), &done)
         self.check(done)
         return None if item == NULL else shown(self.store.versions.base, item)
 
@@ -186,7 +186,7 @@ cdef class StoreDriver:
         cdef size_t i, count = min(<size_t>len(entries), <size_t>MAX_TOGETHER)
         cdef Key entry
         for i in range(count):
-            entry = key_of(<bytes?>entries[i])
+            entry = as_key(<bytes?>entries[i])
             committed[i].index, committed[i].bytes, committed[i].size = first_index + i, entry.bytes, entry.size
         return store_apply_together(self.store, committed, count, deadline_ns, versions) if count else 0
 

@@ -196,10 +196,10 @@ cdef int evaluate_transaction(
     return EVALUATION_DONE if done else EVALUATION_NO_MEMORY
 
 
-cdef Language language
-memset(&language, 0, sizeof(language))
-language.evaluate = evaluate_transaction
-add_language(LANGUAGE_TRANSACTION, &language)
+cdef Language transaction_language
+memset(&transaction_language, 0, sizeof(transaction_language))
+transaction_language.evaluate = evaluate_transaction
+add_language(LANGUAGE_TRANSACTION, &transaction_language)
 
 
 # ------------------------------------------------------------------------------------------------------------- Python
@@ -233,7 +233,7 @@ cdef bytes packed(list fields):
     return request
 
 
-def encode(uint32_t database, uint64_t version, dict keys not None, list ranges not None, dict writes not None) -> bytes:
+def encode_transaction(uint32_t database, uint64_t version, dict keys not None, list ranges not None, dict writes not None) -> bytes:
     """Encode a transaction as a request.
 
     Args:
@@ -260,7 +260,7 @@ def encode(uint32_t database, uint64_t version, dict keys not None, list ranges 
     return packed(fields)
 
 
-def decode(bytes answer not None) -> tuple[int, int]:
+def decode_transaction_answer(bytes answer not None) -> tuple[int, int]:
     """Decode an answer into DONE, CHANGED or FULL, and the number that follows; see `transaction.pxd`."""
     cdef Reader r
     r.at = answer
@@ -271,3 +271,8 @@ def decode(bytes answer not None) -> tuple[int, int]:
     if r.bad or r.at != r.end:
         raise ValueError("not the answer to a transaction")
     return said, version
+
+
+# The names under which Python imports these.
+encode = encode_transaction
+decode = decode_transaction_answer

@@ -21,14 +21,14 @@ cdef uint64_t bytes_in_use(const Store* store) noexcept nogil:
     return load(&store.space.in_use, RELAXED)       # relaxed: a statistic
 
 
-cdef struct Committed:
+cdef struct CommittedMemory:
     uint64_t limit
     uint64_t bytes
     uint64_t evictable
     bint evicts
 
 
-cdef Committed committed_of(KeyValueMachine machine):
+cdef CommittedMemory committed_of(KeyValueMachine machine):
     """Read the memory settings and sizes from the newest committed state.
 
     Settings and sizes come from the same state, so they are consistent even before the member's loop thread has put
@@ -38,11 +38,11 @@ cdef Committed committed_of(KeyValueMachine machine):
     cdef MemorySettings settings
     cdef int32_t slot
     if not is_ours(<View>machine.view):     # a forked child must not touch the store's memory
-        return Committed(s.max_bytes, 0, 0, False)
+        return CommittedMemory(s.max_bytes, 0, 0, False)
     cdef const Root* root = versions_pin(s.versions, &slot)
     memory_settings_in(s.versions.base, root, &s.started, &settings)
     cdef Eviction eviction = eviction_of(&settings)
-    cdef Committed found = Committed(
+    cdef CommittedMemory found = CommittedMemory(
         settings.values[<int>SETTING_LIMIT], state_bytes(root), evictable_bytes(root, eviction), eviction.databases != 0)
     versions_unpin(s.versions, slot)
     return found
@@ -67,7 +67,7 @@ def lasting_bytes_of(KeyValueMachine machine not None) -> int:
     For a store that evicts, the result excludes the evictable keys, and the older states that snapshots keep. But once the
     memory in use exceeds `kept_states_limit`, all of that memory counts.
     """
-    cdef Committed state = committed_of(machine)
+    cdef CommittedMemory state = committed_of(machine)
     cdef uint64_t used = bytes_in_use(machine.store)
     cdef uint64_t former = max(load(&machine.store.former_bytes, RELAXED), state.bytes)      # relaxed: a statistic
     if not state.evicts or used > kept_states_limit(state.limit, former):

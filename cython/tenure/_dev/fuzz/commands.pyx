@@ -203,7 +203,7 @@ cdef const char* execute(Run* run) noexcept nogil:
     return commit(&run.pair)
 
 
-cdef const char* take_request(Run* run, const Key* given, size_t count) noexcept nogil:
+cdef const char* run_request(Run* run, const Key* given, size_t count) noexcept nogil:
     cdef const char* violation = NULL
     cdef bint is_repeated = is_word(given[0], b"...")
     cdef int64_t passed_ms = 0
@@ -233,7 +233,7 @@ cdef const char* take_requests(Run* run, char* data, size_t size) noexcept nogil
         for i in range(p.arguments.size):
             run.abbreviated.push(Key(data + at + p.arguments.data[i].offset, p.arguments.data[i].size))
         if run.abbreviated.size:
-            violation = take_request(run, run.abbreviated.data, run.abbreviated.size)
+            violation = run_request(run, run.abbreviated.data, run.abbreviated.size)
         at += p.at
         resp_next(&p)
     resp_release(&p)

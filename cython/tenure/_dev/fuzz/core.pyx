@@ -38,7 +38,7 @@ from tenure._raft.types cimport (
 cdef enum:
     SELF = 1
     MESSAGE_TYPES = 12      # and two of grants, which `fill_message` makes of the last two
-    MAX_STEPS = 400
+    MAX_CORE_STEPS = 400
     TICK_NS = 10000000
     NONCE = 77
 
@@ -352,13 +352,13 @@ cdef bint begin(Member* m, uint8_t shape, uint8_t entries) noexcept nogil:
     return m.raft != NULL
 
 
-cdef const char* run(Member* m, Cursor* cursor, uint64_t* accepted) noexcept nogil:
+cdef const char* run_core_steps(Member* m, Cursor* cursor, uint64_t* accepted) noexcept nogil:
     cdef Message message
     cdef const char* violation = NULL
     cdef uint8_t step
     cdef uint64_t term
     cdef int steps = 0
-    while violation == NULL and left(cursor) and steps < MAX_STEPS:
+    while violation == NULL and left(cursor) and steps < MAX_CORE_STEPS:
         steps += 1
         term = m.raft.term
         step = take8(cursor)
@@ -395,7 +395,7 @@ cdef const char* fuzz_core(const char* data, size_t size, uint64_t* accepted) no
     cursor.end = data + size
     shape = take8(&cursor)
     if begin(&m, shape, take8(&cursor)):
-        violation = run(&m, &cursor, accepted)
+        violation = run_core_steps(&m, &cursor, accepted)
     raft_free(m.raft)
     lease_release(m.lease)
     lease_release(m.grant)

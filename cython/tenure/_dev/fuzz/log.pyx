@@ -36,7 +36,7 @@ cdef enum:
     GROUPS = 3
     IMAGES = 4                  # of the folder, that damage may bring back
     MAX_DAMAGES = 3
-    MAX_STEPS = 200
+    MAX_LOG_STEPS = 200
 
 
 # ---- the files themselves
@@ -314,7 +314,7 @@ cdef const char* write_history(History* h, Directory* directory, Cursor* cursor,
     if wal == NULL:
         return b"a new log cannot be begun"
     keep_image(h)
-    while violation == NULL and h.enough and left(cursor) and steps < MAX_STEPS:
+    while violation == NULL and h.enough and left(cursor) and steps < MAX_LOG_STEPS:
         step = take8(cursor)
         at = (step >> 4) % GROUPS
         steps += 1

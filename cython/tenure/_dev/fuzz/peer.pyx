@@ -197,7 +197,7 @@ cdef const char* fuzz_handshake(const char* data, size_t size, uint64_t* accepte
 
 # ---- frames
 
-cdef const char* check_payload(const Frame* frame, uint64_t* accepted) noexcept nogil:
+cdef const char* check_frame_payload(const Frame* frame, uint64_t* accepted) noexcept nogil:
     cdef Hello hello
     cdef bint good = False
     cdef const char* violation = NULL
@@ -271,7 +271,7 @@ cdef const char* fuzz_frame(const char* data, size_t size, uint64_t* accepted) n
         violation = check_frame(copy + at, size - at, &frame)
         if violation == NULL:
             accepted[0] += 1
-            violation = check_payload(&frame, accepted)
+            violation = check_frame_payload(&frame, accepted)
         at += frame.bytes
     free(copy)
     return violation

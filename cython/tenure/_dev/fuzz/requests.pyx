@@ -54,7 +54,7 @@ cdef const char* check_number(const char* text, size_t size) noexcept nogil:
     return NULL
 
 
-cdef const char* take_request(RespParser* p, const char* data, size_t size, Outcome* outcome, Vec[char]* again) noexcept nogil:
+cdef const char* check_parsed_request(RespParser* p, const char* data, size_t size, Outcome* outcome, Vec[char]* again) noexcept nogil:
     cdef size_t i, behind = 0
     cdef RespArgument* argument
     cdef const char* violation = NULL
@@ -110,7 +110,7 @@ cdef const char* run_parser(
                 if wanted > chunk_size:
                     violation = b"a request is whole though the parser asked for more"
                 else:
-                    violation = take_request(&p, copy, count, outcome, again)
+                    violation = check_parsed_request(&p, copy, count, outcome, again)
                     outcome.taken += p.at
                     kept.remove(0, p.at)
                     resp_next(&p)

@@ -76,7 +76,7 @@ cdef void read_file(Directory* directory, const SnapshotName* name, Reading* rea
     snapshot_source_close(source)
 
 
-cdef const char* check_refusal(MemoryFolder* folder, const Reading* reading, uint64_t size) noexcept nogil:
+cdef const char* check_snapshot_refusal(MemoryFolder* folder, const Reading* reading, uint64_t size) noexcept nogil:
     cdef size_t length = strlen(memory_path())
     if reading.code not in (STORAGE_CORRUPT, STORAGE_NEWER_FORMAT, STORAGE_FOREIGN):
         return b"a damaged snapshot is not reported as damaged"
@@ -178,7 +178,7 @@ cdef const char* check_rewriting(
     return NULL
 
 
-cdef const char* check_payload(MemoryFolder* folder, Directory* directory, const char* data, size_t size) noexcept nogil:
+cdef const char* check_snapshot_payload(MemoryFolder* folder, Directory* directory, const char* data, size_t size) noexcept nogil:
     """Treat the bytes as a state machine's dump."""
     cdef Snapshot snapshot
     cdef SnapshotName name
@@ -217,7 +217,7 @@ cdef const char* check_file(
     elif folder.open_handles != 0:
         violation = b"reading a snapshot has left a file open"
     elif reading.code != STORAGE_OK:
-        violation = check_refusal(folder, &reading, size)
+        violation = check_snapshot_refusal(folder, &reading, size)
     else:
         accepted[0] += 1 + reading.chunks
     if violation == NULL:
@@ -225,7 +225,7 @@ cdef const char* check_file(
     if violation == NULL and reading.code == STORAGE_OK:
         violation = check_rewriting(folder, directory, &reading, &chunks)
     if violation == NULL:
-        violation = check_payload(folder, directory, data, size)
+        violation = check_snapshot_payload(folder, directory, data, size)
     if violation == NULL and folder.open_handles != 0:
         violation = b"writing a snapshot has left a file open"
     chunks.release()

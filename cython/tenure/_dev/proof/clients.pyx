@@ -8,7 +8,7 @@ A client may retry an unanswered write on any member, in the same session, until
 the outcome is unknown. A refusal applies only to one attempt. A write may be delayed on its way, so that it arrives after its
 retry, or after the client's next operations.
 
-All choices of a request are drawn at once, and recorded as a `Call`. In a replay, each recorded call has a client of its own.
+All choices of a request are drawn at once, and recorded as a `ClientCall`. In a replay, each recorded call has a client of its own.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
@@ -34,7 +34,7 @@ from tenure._dev.proof.world cimport (
     VIA_LEASE,
     VIA_LOG,
     VIA_READ_INDEX,
-    Call,
+    ClientCall,
     Client,
     Event,
     Register,
@@ -82,7 +82,7 @@ cdef Register* hint_of(World* w, int64_t key) noexcept nogil:
     return &w.hints.data[key]
 
 
-cdef void choose_operation(World* w, uint64_t* rng, Call* call, bint reader) noexcept nogil:
+cdef void choose_operation(World* w, uint64_t* rng, ClientCall* call, bint reader) noexcept nogil:
     cdef int64_t draw
     cdef Register* hint
     if (w.epoch_asked >= w.profile.epoch_operations
@@ -117,7 +117,7 @@ cdef void choose_operation(World* w, uint64_t* rng, Call* call, bint reader) noe
         call.kind = OP_DEL
 
 
-cdef bint choose(World* w, Client* client, bint reader, Call* call) noexcept nogil:
+cdef bint choose_call(World* w, Client* client, bint reader, ClientCall* call) noexcept nogil:
     """Choose this client's next request and target. False if the user's workload raised an exception."""
     cdef Row row
     cdef uint64_t* rng = &client.rng
@@ -149,7 +149,7 @@ cdef int64_t draw_timeout_ns(const World* w, uint64_t* rng) noexcept nogil:
 
 cdef void start(World* w, int32_t at) noexcept nogil:
     cdef Client* client = &w.clients.data[at]
-    cdef Call call
+    cdef ClientCall call
     client.starting = False
     if <int64_t>w.history.size >= w.operations_wanted:
         return
@@ -157,7 +157,7 @@ cdef void start(World* w, int32_t at) noexcept nogil:
     call.id = <int64_t>w.history.size + 1
     call.client = client.label
     call.at_ns = w.now_ns
-    if not choose(w, client, at < w.profile.readers, &call):
+    if not choose_call(w, client, at < w.profile.readers, &call):
         w.stopped = True
         return
     if w.recording and not w.calls.push(call):
@@ -165,7 +165,7 @@ cdef void start(World* w, int32_t at) noexcept nogil:
     issue(w, at, &call)
 
 
-cdef void issue(World* w, int32_t at, const Call* call) noexcept nogil:
+cdef void issue(World* w, int32_t at, const ClientCall* call) noexcept nogil:
     cdef Client* client = &w.clients.data[at]
     cdef int64_t operation = operation_open(w, at, stream_of(w, STREAM_OPERATION, <uint64_t>call.id))
     cdef Row* row

@@ -51,7 +51,7 @@ cdef struct Decider:
     Evaluator* evaluator
     Journal* journal                # of the machine
 
-cdef struct Asked:
+cdef struct DeciderRequest:
     # An operation that was handed to the evaluator.
     Completion completion           # must be first: the callback casts it to this struct
     World* world
@@ -117,7 +117,7 @@ cdef void decider_end(World* w, Member* m) noexcept nogil:
 
 # -------------------------------------------------------------------------------------------------------------- requests
 
-cdef bint put(Vec[char]* parts, uint32_t* count, const char* words, uint32_t database=0) noexcept nogil:
+cdef bint put_command(Vec[char]* parts, uint32_t* count, const char* words, uint32_t database=0) noexcept nogil:
     """Append one command, given as words separated by spaces."""
     cdef Key arguments[12]
     cdef uint32_t size = 0
@@ -145,46 +145,46 @@ cdef Blob* atomic_write_of(const Row* row) noexcept nogil:
     memset(&watched, 0, sizeof(watched))
     if row.kind == OP_GET:
         snprintf(text, sizeof(text), b"GET s:%lld", key)
-        enough = put(&parts, &count, text)
+        enough = put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"HGET h:%lld n", key)
-        enough = enough and put(&parts, &count, text)
+        enough = enough and put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"ZSCORE z:%lld n", key)
-        enough = enough and put(&parts, &count, text)
+        enough = enough and put_command(&parts, &count, text)
     elif row.kind == OP_DEL:
         snprintf(text, sizeof(text), b"DEL s:%lld", key)
-        enough = put(&parts, &count, text)
+        enough = put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"DEL h:%lld z:%lld l:%lld u:%lld x:%lld", key, key, key, key, key)
-        enough = enough and put(&parts, &count, text)
+        enough = enough and put_command(&parts, &count, text)
     elif row.kind == OP_INCR:
         snprintf(text, sizeof(text), b"INCRBY s:%lld %lld", key, value)
-        enough = put(&parts, &count, text)
+        enough = put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"HINCRBY h:%lld n %lld", key, value)
-        enough = enough and put(&parts, &count, text)
+        enough = enough and put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"ZINCRBY z:%lld %lld n", key, value)
-        enough = enough and put(&parts, &count, text)
+        enough = enough and put_command(&parts, &count, text)
     else:
         snprintf(text, sizeof(text), b"SET s:%lld %lld", key, value)
-        enough = put(&parts, &count, text)
+        enough = put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"HSET h:%lld n %lld", key, value)
-        enough = enough and put(&parts, &count, text)
+        enough = enough and put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"ZADD z:%lld %lld n", key, value)
-        enough = enough and put(&parts, &count, text)
+        enough = enough and put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"RPUSH l:%lld %lld", key, value)
-        enough = enough and put(&parts, &count, text)
+        enough = enough and put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"LTRIM l:%lld -8 -1", key)
-        enough = enough and put(&parts, &count, text)
+        enough = enough and put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"SADD u:%lld %lld", key, value % 50)
-        enough = enough and put(&parts, &count, text)
+        enough = enough and put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"XADD x:%lld MAXLEN 8 * n %lld", key, value)
-        enough = enough and put(&parts, &count, text)
+        enough = enough and put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"SET e:%lld %lld PX %lld", value % 1000, value, 1 + value * 7919 % 60000)
-        enough = enough and put(&parts, &count, text, PASSING)
+        enough = enough and put_command(&parts, &count, text, PASSING)
     request = transaction_new(2, &watched, 0, &parts, count) if enough else NULL
     parts.release()
     return request
 
 
-cdef bint take_number(const char** at, int64_t* number) noexcept nogil:
+cdef bint take_reply_number(const char** at, int64_t* number) noexcept nogil:
     """Parse the number in a reply of any form. Returns False for an error reply."""
     cdef char* end = NULL
     if at[0][0] == c"-":
@@ -208,19 +208,19 @@ cdef bint number_of(World* w, Member* m, int64_t kind, const char* reply, int64_
     """Parse the first of several replies. The replies to one read must agree. `reply` is zero-terminated."""
     cdef int64_t count = 0, other = 0
     cdef const char* at = reply
-    if reply[0] != c"*" or not take_number(&at, &count) or not take_number(&at, number):
+    if reply[0] != c"*" or not take_reply_number(&at, &count) or not take_reply_number(&at, number):
         return False
     for _ in range(1, count if kind == OP_GET else 1):
-        if not take_number(&at, &other):
+        if not take_reply_number(&at, &other):
             return False
         if other != number[0]:
             violate(w, VIOLATION_PARTIAL_WRITE, m, 0, <uint64_t>number[0], <uint64_t>other)
     return True
 
 
-cdef void answered(
+cdef void on_decider_answer(
         Completion* completion, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
-    cdef Asked* a = <Asked*>completion
+    cdef DeciderRequest* a = <DeciderRequest*>completion
     cdef int64_t number = 0
     cdef Vec[char] reply
     if a.member.decider == NULL or code == OUTCOME_UNKNOWN:
@@ -241,7 +241,7 @@ cdef void answered(
 
 cdef void decider_propose(World* w, Member* m, int64_t operation, uint8_t attempt, int64_t now_ns) noexcept nogil:
     cdef const Row* row = &w.history.data[operation - 1]
-    cdef Asked* a = <Asked*>calloc(1, sizeof(Asked))
+    cdef DeciderRequest* a = <DeciderRequest*>calloc(1, sizeof(DeciderRequest))
     cdef Blob* request = atomic_write_of(row)
     cdef bint repeated = attempt > 1 and guard_on(w.guards_off, GUARD_FINAL)
     cdef Blob* whole
@@ -255,7 +255,7 @@ cdef void decider_propose(World* w, Member* m, int64_t operation, uint8_t attemp
         blob_release(request)
         free(a)
         return
-    a.completion.done = answered
+    a.completion.done = on_decider_answer
     a.completion.phase = PHASE_TAKEN
     a.world = w
     a.member = m

@@ -309,7 +309,7 @@ cdef void host_resume(World* w, Member* m) noexcept nogil:
         event = m.deferred.data[i]
         m.deferred.data[i].message = NULL
         i += 1
-        handle(w, m, &event)
+        handle_member_event(w, m, &event)
         message_free(event.message)
         monitor_leases(w)
     m.deferred.clear()
@@ -339,10 +339,10 @@ cdef void host_event(World* w, Member* m, Event* event) noexcept nogil:
             return
         event.message = NULL
         return
-    handle(w, m, event)
+    handle_member_event(w, m, event)
 
 
-cdef void handle(World* w, Member* m, Event* event) noexcept nogil:
+cdef void handle_member_event(World* w, Member* m, Event* event) noexcept nogil:
     cdef int64_t now
     if event.kind == EV_DELIVER or event.kind == EV_SNAPSHOT_CAME:
         if event.message.type == MSG_SNAP:
@@ -362,7 +362,7 @@ cdef void handle(World* w, Member* m, Event* event) noexcept nogil:
     elif event.kind == EV_SYNCED:
         synced(w, m, <uint64_t>event.a)
     elif event.kind == EV_APPLY:
-        apply(w, m)
+        apply_committed(w, m)
     elif event.kind == EV_PUMP:
         m.pump_scheduled = False
         pump(w, m)
@@ -538,7 +538,7 @@ cdef void retire_replaced(World* w, const Configuration* c) noexcept nogil:
             host_crash(w, &w.members[i], 0)
 
 
-cdef void apply(World* w, Member* m) noexcept nogil:
+cdef void apply_committed(World* w, Member* m) noexcept nogil:
     cdef size_t i, batch
     cdef Entry* entry
     m.apply_scheduled = False

@@ -354,7 +354,7 @@ cdef inline bint is_set(const uint64_t* bits, int32_t slot) noexcept nogil:
     return (bits[slot >> 6] >> (slot & 63)) & 1
 
 
-cdef inline void put(uint64_t* bits, int32_t slot) noexcept nogil:
+cdef inline void set_slot_bit(uint64_t* bits, int32_t slot) noexcept nogil:
     bits[slot >> 6] |= (<uint64_t> 1) << (slot & 63)
 
 
@@ -365,9 +365,9 @@ cdef inline void drop(uint64_t* bits, int32_t slot) noexcept nogil:
 cdef inline void enter(Checker* c, uint32_t number) noexcept nogil:
     cdef Item* item = &c.items.data[number]
     c.slots.data[item.slot] = <int32_t> number
-    put(c.live.data, item.slot)
+    set_slot_bit(c.live.data, item.slot)
     if item.observer:
-        put(c.observing.data, item.slot)
+        set_slot_bit(c.observing.data, item.slot)
 
 
 cdef inline void leave(Checker* c, uint32_t number) noexcept nogil:
@@ -400,7 +400,7 @@ cdef inline int place_observers(Checker* c, int64_t state, bint* any_placed) noe
             slot = <int32_t> (w * 64) + lowest_bit(rest)
             rest &= rest - 1
             if legal(&c.items.data[c.slots.data[slot]], state, &after):
-                put(c.placed.data, slot)
+                set_slot_bit(c.placed.data, slot)
                 any_placed[0] = True
                 if not c.path.push(<uint32_t> c.slots.data[slot]):
                     return NO_MEMORY
@@ -467,7 +467,7 @@ cdef int branch(Checker* c, const Item* blocked, int64_t state, bint unmet) noex
                 config[0] = <uint64_t> c.position * 2 + (1 if item.unknown else 0)
                 config[1] = <uint64_t> after
                 memcpy(config + 2, c.placed.data, c.words * 8)
-                put(config + 2, item.slot)
+                set_slot_bit(config + 2, item.slot)
                 c.spent += 1
                 kept = remember(c, &frame.config)
                 if kept < 0:
@@ -518,7 +518,7 @@ cdef int walk(Checker* c, bint stop_at_furthest) noexcept nogil:
             enter(c, event.item)
             c.position += 1
             if item.observer and legal(item, state, &after):
-                put(c.placed.data, item.slot)
+                set_slot_bit(c.placed.data, item.slot)
                 if not c.path.push(event.item):
                     return NO_MEMORY
             continue
@@ -543,7 +543,7 @@ cdef int walk(Checker* c, bint stop_at_furthest) noexcept nogil:
         if choices and hopeless(c, item, state):
             choices = 0
         if choices == 1:
-            put(c.placed.data, only.slot)
+            set_slot_bit(c.placed.data, only.slot)
             if not c.path.push(<uint32_t> (only - c.items.data)):
                 return NO_MEMORY
             state = next_state

@@ -44,9 +44,9 @@ cdef enum:
     NOBODY = -1                 # instead of a holder's number: the request is a teller's
     NO_CHANGE = 1               # instead of a checksum: the write concerns no watcher
 
-cdef int64_t ABSENT = INT64_MIN
+cdef int64_t NO_NUMBER = INT64_MIN
 
-cdef struct Asked:
+cdef struct ObserverRequest:
     Completion completion       # must be first: the callback casts it to this struct
     World* world
     const Member* member
@@ -72,9 +72,9 @@ cdef void has_it(World* w, const Member* m, int32_t at, uint64_t token) noexcept
     mine.until_ns = w.now_ns + random_below(&w.observers_random, MAX_HELD_NS)
 
 
-cdef void answered(
+cdef void on_observer_answer(
         Completion* completion, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
-    cdef Asked* a = <Asked*>completion
+    cdef ObserverRequest* a = <ObserverRequest*>completion
     cdef Holder* mine
     cdef Reader r
     cdef uint64_t token
@@ -101,14 +101,14 @@ cdef void answered(
 
 cdef void ask(World* w, Member* m, int32_t holder, Blob* request, int64_t now_ns) noexcept nogil:
     """Takes ownership of the request. Null means that there was no memory for it."""
-    cdef Asked* a = <Asked*>calloc(1, sizeof(Asked))
+    cdef ObserverRequest* a = <ObserverRequest*>calloc(1, sizeof(ObserverRequest))
     cdef Caller caller
     if a == NULL or request == NULL:
         w.no_memory = True
         blob_release(request)
         free(a)
         return
-    a.completion.done = answered
+    a.completion.done = on_observer_answer
     a.completion.phase = PHASE_TAKEN
     a.world = w
     a.member = m
@@ -239,11 +239,11 @@ cdef Blob* transfer(World* w, const Root* root, const int64_t* balances) noexcep
         put_number(&out, 2)         # keys that were read
         for i in range(2):
             put_bytes(&out, account(both[i], name))
-            put_number(&out, balances[both[i]] != ABSENT)
+            put_number(&out, balances[both[i]] != NO_NUMBER)
         put_number(&out, 0)         # ranges
         put_number(&out, 2)         # writes
         for i in range(2):
-            balance = BALANCE if balances[both[i]] == ABSENT else balances[both[i]]
+            balance = BALANCE if balances[both[i]] == NO_NUMBER else balances[both[i]]
             balance += amount if i else -amount
             put_bytes(&out, account(both[i], name))
             put_number(&out, 1)
@@ -266,7 +266,7 @@ cdef void teller_step(World* w, Member* m, int64_t now_ns) noexcept nogil:
     cdef int64_t total = 0
     cdef char name[2]
     for i in range(<int>ACCOUNTS):
-        balances[i] = ABSENT
+        balances[i] = NO_NUMBER
         item = key_find(base, root, BANK, account(i, name))
         if item != NULL:
             memcpy(&balances[i], value_bytes(base, item).bytes, sizeof(int64_t))

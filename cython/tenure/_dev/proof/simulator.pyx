@@ -65,7 +65,7 @@ from tenure._dev.proof.world cimport (
     TRACE_VIOLATION,
     VIOLATION_LIVENESS,
     VIOLATION_WRITE_LIVENESS,
-    Call,
+    ClientCall,
     Client,
     Event,
     Fate,
@@ -146,7 +146,7 @@ def _sort_key_of_fate(fate: dict) -> tuple:
     return fate["from_"], fate["to"], fate["type"], fate["at_ns"], fate["nth"]
 
 
-cdef void handle(World* w, Event* event) noexcept nogil:
+cdef void handle_event(World* w, Event* event) noexcept nogil:
     cdef int kind = event.kind
     if kind == EV_START or kind == EV_CALL or kind == EV_REPLY or kind == EV_TIMEOUT:
         client_event(w, event)
@@ -183,7 +183,7 @@ cdef void loop(World* w, int64_t until_ns) noexcept nogil:
         if world_calm(w) != w.calm:
             w.calm = not w.calm
             w.counters[<int>COUNT_CALMS] += w.calm
-        handle(w, &event)
+        handle_event(w, &event)
         message_free(event.message)
         crash_failed(w)
         monitor_leases(w)
@@ -268,9 +268,9 @@ cdef class Simulator:
                 raise MemoryError
 
     cdef void take_record(self, list calls, list fates) except *:
-        """Replay only these calls and message faults. Each is a dict with the fields of `Call` or `Fate`."""
+        """Replay only these calls and message faults. Each is a dict with the fields of `ClientCall` or `Fate`."""
         cdef World* w = self.world
-        cdef Call call
+        cdef ClientCall call
         cdef Fate fate
         cdef Client client
         cdef bint stored = True

@@ -25,7 +25,7 @@ cdef bint create(void* context, int32_t member) noexcept nogil:
         return (<object>context).create(member + 1)
 
 
-cdef bint apply(void* context, int32_t member, const Entry* entries, size_t count) noexcept nogil:
+cdef bint user_apply(void* context, int32_t member, const Entry* entries, size_t count) noexcept nogil:
     cdef Command command
     cdef size_t i
     with gil:
@@ -55,7 +55,7 @@ cdef bint load(void* context, int32_t member, Blob* data) noexcept nogil:
         return (<object>context).load(member + 1, data.bytes()[:data.size])
 
 
-cdef bint choose(void* context, int64_t operation, int64_t client, Row* row) noexcept nogil:
+cdef bint user_choose(void* context, int64_t operation, int64_t client, Row* row) noexcept nogil:
     with gil:
         asked = (<object>context).choose(operation)
         row.kind = OP_GET if asked == "read" else OP_SET
@@ -79,11 +79,11 @@ cdef Machines user_machines(object bridge):
     memset(&machines, 0, sizeof(machines))
     machines.context = <void*>bridge
     machines.create = create
-    machines.apply = apply
+    machines.apply = user_apply
     machines.query = query
     if bridge.dumps:
         machines.dump = dump
     machines.load = load
-    machines.choose = choose
+    machines.choose = user_choose
     machines.payload = payload
     return machines

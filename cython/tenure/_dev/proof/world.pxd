@@ -5,7 +5,7 @@ events are ordered by (true time, order of creation), and nothing depends on an 
 
 Randomness comes from many small splitmix64 streams: one for the faults, and one for each client, each operation, each message
 of a link and each process. So when a replay omits a decision, only the consequences of that decision change. On request, a
-world records the decisions that a replay may omit: faults (`Fault`), client calls (`Call`) and the loss, duplication or holding
+world records the decisions that a replay may omit: faults (`Fault`), client calls (`ClientCall`) and the loss, duplication or holding
 back of messages (`Fate`). A world that replays such a record draws none of these three.
 
 Layers, lowest first: world, monitor, network, operations, stage, evaluator, decider, machine, user, disk, answers, snapshots,
@@ -314,7 +314,7 @@ cdef struct Fault:
     int32_t other           # position of the other end, or of the target; -1 = all members
     int32_t direction       # 0 both, 1 nothing leaves, 2 nothing arrives
 
-cdef struct Call:
+cdef struct ClientCall:
     # A client's call: its request, target and time.
     int64_t id              # number of the operation in the recorded run; seeds its random stream
     int64_t client
@@ -644,7 +644,7 @@ cdef struct World:
     bint replaying          # calls and fates are given
     bint scripted           # faults are given
     Vec[Fault] faults
-    Vec[Call] calls
+    Vec[ClientCall] calls
     Vec[Fate] fates         # in a replay: sorted by link, type and time
     int64_t left_ns[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS][MESSAGE_TYPES]       # when the last message of a type left
     int32_t left_before[MAX_SIM_MEMBERS][MAX_SIM_MEMBERS][MESSAGE_TYPES]   # how many left at that same instant before it

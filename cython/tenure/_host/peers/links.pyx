@@ -281,7 +281,7 @@ cdef int64_t links_due_ns(const PeerLinks* n) noexcept nogil:
     return due_ns
 
 
-cdef void hear(PeerLinks* n, const RosterEntry* word) noexcept nogil:
+cdef void note_own_address(PeerLinks* n, const RosterEntry* word) noexcept nogil:
     """Record the address that a host announces for itself. The roster may have a different address for that host."""
     cdef const RosterEntry* known = roster_find(&n.roster, word.id)
     cdef size_t at = 0
@@ -310,7 +310,7 @@ cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t si
         word = roster_find(&told, host) if of_own_group or roster_find(&n.roster, host) != NULL else NULL
         # An entry with start counter 0 is only a configured address, not one that the sender announced for itself.
         if word != NULL and word.address[0] != 0 and word.start != 0:
-            hear(n, word)
+            note_own_address(n, word)
     roster_release(&told)
 
 

@@ -180,7 +180,7 @@ cdef bint greeting_is_due(PeerInfos* a, const Member* m) noexcept nogil:
 
 # ---- what the peers' greetings and refused handshakes imply for this member
 
-cdef bint hear(const PeerInfos* a, const Member* m, const uint64_t* ids, int32_t count, Builds* builds) noexcept nogil:
+cdef bint lower_to_greetings(const PeerInfos* a, const Member* m, const uint64_t* ids, int32_t count, Builds* builds) noexcept nogil:
     """Lower `builds.lowest` to the least `Greeting.kinds` of the members `ids`. Returns whether all have greeted.
 
     `kinds` is the highest type number of logged change that a member's state machine understands.
@@ -203,8 +203,8 @@ cdef void peer_info_builds(const PeerInfos* a, const Member* m, Builds* builds) 
     cdef const Configuration* c = &m.raft.configuration
     cdef bint voters, learners
     builds.lowest = kinds_of(m)
-    voters = hear(a, m, c.voters, c.voters_count, builds) & hear(a, m, c.outgoing, c.outgoing_count, builds)
-    learners = hear(a, m, c.learners, c.learners_count, builds)     # `learners_next` were covered as part of `outgoing`
+    voters = lower_to_greetings(a, m, c.voters, c.voters_count, builds) & lower_to_greetings(a, m, c.outgoing, c.outgoing_count, builds)
+    learners = lower_to_greetings(a, m, c.learners, c.learners_count, builds)     # `learners_next` were covered as part of `outgoing`
     builds.heard = HEARD_SOME if not voters else HEARD_ALL if learners else HEARD_VOTERS
 
 

@@ -122,7 +122,7 @@ cdef class SnapshotPieces:
         return taken
 
 
-cdef Blob* blob_of(object data) noexcept:
+cdef Blob* blob_or_null(object data) noexcept:
     """Copy `data` into a new blob. Null if `data` is not bytes, has 4 GiB or more, or memory runs out."""
     if not isinstance(data, bytes) or PyBytes_Size(data) > 0xFFFFFFF0:
         return NULL
@@ -309,7 +309,7 @@ cdef class MachineEdge:
                 refused = isinstance(fixed[i], tuple)
                 s.results[i].code = OUTCOME_REFUSED if refused else OUTCOME_OK
                 if fixed[i] is not None:
-                    s.results[i].value = blob_of(fixed[i][0] if refused else fixed[i])
+                    s.results[i].value = blob_or_null(fixed[i][0] if refused else fixed[i])
                     if s.results[i].value == NULL:
                         s.results[i].code = OUTCOME_NO_ANSWER
         except BaseException:

@@ -69,7 +69,7 @@ cdef enum:
     RETURN_TIMEOUT_NS = 200000000
     # the longest wait for an answer, even if the caller has no timeout: an answer can be lost on an open connection
     ANSWER_LIMIT_NS = 60000000000
-    CHECK_EVERY_NS = 50000000            # how often to check for callers that gave up a blocked request
+    GIVEN_UP_CHECK_NS = 50000000            # how often to check for callers that gave up a blocked request
     # A command with the flag ONCE (repetition.pxd) is no longer resent once its answer was lost in more than this many
     # terms, because the command itself may be crashing the leaders.
     MAX_LOST = 2
@@ -696,7 +696,7 @@ cdef void forwarder_step(Forwarder* f, int64_t monotonic_ns) noexcept nogil:
         return
     if m.raft.failed != OK or m.stopped:
         end_interruption(f)
-        refuse_all(f, code_of_the_end(f))
+        refuse_all_forwarded(f, code_of_the_end(f))
         return
     if m.raft.role != LEADER:
         refuse_some(f, &f.waiting, f.waiting_head, ERR_NOT_LEADER)
@@ -884,14 +884,14 @@ cdef void forwarder_tick(Forwarder* f, int64_t monotonic_ns) noexcept nogil:
 cdef int64_t forwarder_due_ns(const Forwarder* f) noexcept nogil:
     if f.sent_count > f.patient_count or anything_waits(f) or f.abandoned.size:
         return 0
-    return min(f.pass_ns + CHECK_EVERY_NS, f.repeat_ns) if f.sent_count else INT64_MAX
+    return min(f.pass_ns + GIVEN_UP_CHECK_NS, f.repeat_ns) if f.sent_count else INT64_MAX
 
 
 cdef bint forwarder_busy(const Forwarder* f) noexcept nogil:
     return f.member.raft.failed == OK and (f.sent_count != 0 or f.to_apply.size != 0 or anything_waits(f))
 
 
-cdef void refuse_all(Forwarder* f, int32_t code) noexcept nogil:
+cdef void refuse_all_forwarded(Forwarder* f, int32_t code) noexcept nogil:
     cdef size_t i
     f.abandoned.clear()
     for i in range(f.returned.size):
@@ -909,7 +909,7 @@ cdef void forwarder_end(Forwarder* f) noexcept nogil:
     cdef size_t i
     cdef Delivery* d
     f.closing = True
-    refuse_all(f, code_of_the_end(f))
+    refuse_all_forwarded(f, code_of_the_end(f))
     for slot in range(<uint32_t>f.sent.size):
         if f.sent.data[slot].delivery != NULL:
             answered(f, slot, OUTCOME_UNKNOWN, 0, 0, 0, NULL)

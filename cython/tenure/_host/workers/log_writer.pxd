@@ -14,7 +14,7 @@ from tenure._storage.wal cimport Wal
 
 cdef enum:
     # The most write jobs in flight, for all groups together. Also the capacity of the queues to and from the writer.
-    MAX_JOBS = 4096
+    MAX_WRITE_JOBS = 4096
     # how many of MAX_JOBS are reserved for writes that Raft did not ask for, such as recording a new start of the log
     SPARED_JOBS = 1024
 
@@ -53,7 +53,7 @@ cdef bint writer_push(Writer* writer, WriteJob* job) noexcept nogil
 
 # Whether the loop may queue another write for Raft, and still leave SPARED_JOBS free for other jobs.
 cdef inline bint writer_has_capacity(const Writer* writer) noexcept nogil:
-    return writer.in_flight < MAX_JOBS - SPARED_JOBS
+    return writer.in_flight < MAX_WRITE_JOBS - SPARED_JOBS
 
 cdef size_t writer_take_done(Writer* writer, WriteJob** jobs, size_t limit) noexcept nogil
 cdef void write_job_free(WriteJob* job) noexcept nogil

@@ -82,18 +82,18 @@ cdef bint rest(Writer* writer) noexcept nogil:
 
 cdef void* writer_body(void* argument) noexcept nogil:
     cdef Writer* writer = <Writer*><Worker*>argument
-    cdef WriteJob* jobs[MAX_JOBS]
+    cdef WriteJob* jobs[MAX_WRITE_JOBS]
     cdef size_t count, i
     cdef int code
     cdef int64_t began_ns, checked_ns = clock_monotonic_ns()
     file_await_descriptors(&writer.stopping)
     while True:
-        count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_JOBS)
+        count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_WRITE_JOBS)
         if count == 0:
             # acquire: pairs with the release in `worker_stop`. So one more pop sees every job that was pushed before the
             # stop.
             if writer.stopping.load(memory_order_acquire) != 0:
-                count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_JOBS)
+                count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_WRITE_JOBS)
                 if count == 0:
                     return NULL
             else:
@@ -122,14 +122,14 @@ cdef Writer* writer_start(Wal* wal, LoopWakeup* loop) noexcept nogil:
     if writer == NULL:
         return NULL
     writer.wal = wal
-    if not worker_start(writer, loop, b"tenure-log", MAX_JOBS, MAX_JOBS, writer_body):
+    if not worker_start(writer, loop, b"tenure-log", MAX_WRITE_JOBS, MAX_WRITE_JOBS, writer_body):
         writer_free(writer)
         return NULL
     return writer
 
 
 cdef bint writer_push(Writer* writer, WriteJob* job) noexcept nogil:
-    if writer.in_flight >= MAX_JOBS or queue_push(&writer.todo, job) != PUSHED:
+    if writer.in_flight >= MAX_WRITE_JOBS or queue_push(&writer.todo, job) != PUSHED:
         return False
     writer.in_flight += 1
     wakeup_notify(&writer.wakeup)
@@ -140,11 +140,11 @@ cdef size_t writer_take_done(Writer* writer, WriteJob** jobs, size_t limit) noex
     return worker_take_done(writer, <void**>jobs, limit)
 
 
-cdef void free_job(void* job) noexcept nogil:
+cdef void free_write_job(void* job) noexcept nogil:
     write_job_free(<WriteJob*>job)
 
 
 cdef void writer_stop(Writer* writer) noexcept nogil:
     if writer != NULL:
-        worker_stop(writer, free_job)
+        worker_stop(writer, free_write_job)
         writer_free(writer)

@@ -43,7 +43,7 @@ from tenure._storage.time_note cimport time_note_write
 
 cdef enum:
     # The most jobs in flight, so that the `done` queue never overflows. Only jobs that return to the loop count.
-    MAX_JOBS = 1024
+    MAX_SNAPSHOT_JOBS = 1024
     CHUNK_BYTES = 256 << 10
     # a snapshot file that was opened for peers is closed once no peer has requested it for this long
     SERVED_FOR_NS = 30000000000
@@ -436,7 +436,7 @@ cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop
     if snapshotter == NULL:
         return NULL
     snapshotter.directory = directory
-    if not worker_start(snapshotter, loop, b"tenure-snapshot", 2 * MAX_JOBS, MAX_JOBS, snapshotter_body):
+    if not worker_start(snapshotter, loop, b"tenure-snapshot", 2 * MAX_SNAPSHOT_JOBS, MAX_SNAPSHOT_JOBS, snapshotter_body):
         snapshotter_free(snapshotter)
         return NULL
     return snapshotter
@@ -444,7 +444,7 @@ cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop
 
 cdef bint snapshotter_push(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil:
     cdef bint answered = is_answered(job)   # read before the push, after which the thread may free the job
-    if (answered and snapshotter.in_flight >= MAX_JOBS) or queue_push(&snapshotter.todo, job) != PUSHED:
+    if (answered and snapshotter.in_flight >= MAX_SNAPSHOT_JOBS) or queue_push(&snapshotter.todo, job) != PUSHED:
         return False
     snapshotter.in_flight += answered
     wakeup_notify(&snapshotter.wakeup)
@@ -457,11 +457,11 @@ cdef SnapshotJob* snapshotter_take_done(Snapshotter* snapshotter) noexcept nogil
     return job
 
 
-cdef void free_job(void* job) noexcept nogil:
+cdef void free_snapshot_job(void* job) noexcept nogil:
     snapshot_job_free(<SnapshotJob*>job)
 
 
 cdef void snapshotter_stop(Snapshotter* snapshotter) noexcept nogil:
     if snapshotter != NULL:
-        worker_stop(snapshotter, free_job)
+        worker_stop(snapshotter, free_snapshot_job)
         snapshotter_free(snapshotter)

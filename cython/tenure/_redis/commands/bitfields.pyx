@@ -56,7 +56,7 @@ cdef bint take_type(Call* c, Key word, Field* f) noexcept nogil:
     return True
 
 
-cdef bint take_offset(Call* c, Key word, Field* f) noexcept nogil:
+cdef bint take_bitfield_offset(Call* c, Key word, Field* f) noexcept nogil:
     """Parse a bit offset. With the prefix `#`, the offset counts fields of this width: `#3` is the fourth field."""
     cdef bint counts_fields = word.size != 0 and word.bytes[0] == c"#"
     cdef int64_t offset
@@ -85,7 +85,7 @@ cdef bint take_overflow(Call* c, Key word, Overflow* overflow) noexcept nogil:
     return True
 
 
-cdef bint take_fields(Call* c, Vec[Field]* fields) noexcept nogil:
+cdef bint take_bitfields(Call* c, Vec[Field]* fields) noexcept nogil:
     cdef Overflow overflow = WRAP
     cdef uint32_t i = 2, left
     cdef Field f
@@ -107,7 +107,7 @@ cdef bint take_fields(Call* c, Vec[Field]* fields) noexcept nogil:
             return False
         f.overflow = overflow
         f.number = 0
-        if not take_type(c, c.arguments[i + 1], &f) or not take_offset(c, c.arguments[i + 2], &f):
+        if not take_type(c, c.arguments[i + 1], &f) or not take_bitfield_offset(c, c.arguments[i + 2], &f):
             return False
         if f.action != GET and not take_integer(c, c.arguments[i + 3], &f.number):
             return False
@@ -234,13 +234,13 @@ cdef bint extend_string(Call* c, const Vec[Field]* fields, const Item* item) noe
     return changed(c, splice_string(&c.store.head, c.database, c.arguments[1], bytes - 1, 0, zero))
 
 
-cdef void run(Call* c, bint only_reads) noexcept nogil:
+cdef void run_bitfield(Call* c, bint only_reads) noexcept nogil:
     cdef bint refused
     cdef Vec[Field] fields
     cdef Item* item
     cdef uint64_t writes = 0, i
     memset(&fields, 0, sizeof(fields))
-    if not take_fields(c, &fields):
+    if not take_bitfields(c, &fields):
         fields.release()
         return
     for i in range(fields.size):
@@ -263,11 +263,11 @@ cdef void run(Call* c, bint only_reads) noexcept nogil:
 
 
 cdef void bitfield(Call* c) noexcept nogil:
-    run(c, False)
+    run_bitfield(c, False)
 
 
 cdef void bitfield_ro(Call* c) noexcept nogil:
-    run(c, True)
+    run_bitfield(c, True)
 
 
 declare(b"bitfield", bitfield, -2, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 1, 1, GROUP_BITMAP, b"3.2.0",

@@ -27,7 +27,7 @@ cdef struct Span:
 
 # ------------------------------------------------------------------------------------------------------------ one bit
 
-cdef bint take_offset(Call* c, int64_t* offset) noexcept nogil:
+cdef bint take_bit_offset(Call* c, int64_t* offset) noexcept nogil:
     if parse_integer(c.arguments[2], offset) and 0 <= offset[0] < <int64_t>MAX_VALUE * 8:
         return True
     reply_error(c, b"ERR bit offset is not an integer or out of range")
@@ -38,7 +38,7 @@ cdef void getbit(Call* c) noexcept nogil:
     cdef bint refused
     cdef int64_t offset
     cdef Item* item
-    if take_offset(c, &offset):
+    if take_bit_offset(c, &offset):
         item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
         if not refused:
             reply_integer(c, bit_at(string_of(c, item), <uint64_t>offset))
@@ -51,7 +51,7 @@ cdef void setbit(Call* c) noexcept nogil:
     cdef Key value, byte
     cdef Item* item
     cdef char fresh
-    if not take_offset(c, &offset):
+    if not take_bit_offset(c, &offset):
         return
     if not parse_integer(c.arguments[3], &bit) or not 0 <= bit <= 1:
         reply_error(c, b"ERR bit is not an integer or out of range")
@@ -74,7 +74,7 @@ cdef void setbit(Call* c) noexcept nogil:
 
 # -------------------------------------------------------------------------------------------------------------- spans
 
-cdef bint take_unit(Call* c, Key word, int64_t* unit) noexcept nogil:
+cdef bint take_bit_unit(Call* c, Key word, int64_t* unit) noexcept nogil:
     """Parse BYTE or BIT, and set `unit` to its size in bits."""
     unit[0] = 1 if is_word(word, b"bit") else 8
     if unit[0] == 1 or is_word(word, b"byte"):
@@ -136,7 +136,7 @@ cdef void bitcount(Call* c) noexcept nogil:
         if start < 0 and end < 0 and start > end:
             reply_integer(c, 0)
             return
-        if c.count == 5 and not take_unit(c, c.arguments[4], &unit):
+        if c.count == 5 and not take_bit_unit(c, c.arguments[4], &unit):
             return
     value = string_of(c, item)
     reply_integer(c, <int64_t>count_ones(value, span_of(start, end, unit, value.size)))
@@ -178,7 +178,7 @@ cdef void bitpos(Call* c) noexcept nogil:
         return
     if c.count > 3 and not take_integer(c, c.arguments[3], &start):
         return
-    if c.count == 6 and not take_unit(c, c.arguments[5], &unit):
+    if c.count == 6 and not take_bit_unit(c, c.arguments[5], &unit):
         return
     if c.count > 4 and not take_integer(c, c.arguments[4], &end):
         return

@@ -50,7 +50,7 @@ cdef uint32_t first_with_something(Call* c, uint32_t begin, uint32_t end, Type t
 
 # ----------------------------------------------------------------------------------------- BLPOP, BRPOP, BZPOPMIN, BZPOPMAX
 
-cdef void pop(Call* c, Type type, const char* name) noexcept nogil:
+cdef void blocking_pop(Call* c, Type type, const char* name) noexcept nogil:
     cdef uint32_t last = c.count - 1, i
     cdef bint refused = False
     cdef int64_t timeout_ms
@@ -76,24 +76,24 @@ cdef void pop(Call* c, Type type, const char* name) noexcept nogil:
 
 
 cdef void blpop(Call* c) noexcept nogil:
-    pop(c, TYPE_LIST, b"lpop")
+    blocking_pop(c, TYPE_LIST, b"lpop")
 
 
 cdef void brpop(Call* c) noexcept nogil:
-    pop(c, TYPE_LIST, b"rpop")
+    blocking_pop(c, TYPE_LIST, b"rpop")
 
 
 cdef void bzpopmin(Call* c) noexcept nogil:
-    pop(c, TYPE_SORTED_SET, b"zpopmin")
+    blocking_pop(c, TYPE_SORTED_SET, b"zpopmin")
 
 
 cdef void bzpopmax(Call* c) noexcept nogil:
-    pop(c, TYPE_SORTED_SET, b"zpopmax")
+    blocking_pop(c, TYPE_SORTED_SET, b"zpopmax")
 
 
 # --------------------------------------------------------------------------------------- BLMPOP, BZMPOP, BLMOVE, BRPOPLPUSH
 
-cdef void pop_several(Call* c, const char* name) noexcept nogil:
+cdef void blocking_pop_several(Call* c, const char* name) noexcept nogil:
     """BLMPOP and BZMPOP. The arguments are the timeout, followed by those of the non-blocking command `name`."""
     cdef size_t before = c.reply.size
     cdef int64_t timeout_ms, keys
@@ -110,14 +110,14 @@ cdef void pop_several(Call* c, const char* name) noexcept nogil:
 
 
 cdef void blmpop(Call* c) noexcept nogil:
-    pop_several(c, b"lmpop")
+    blocking_pop_several(c, b"lmpop")
 
 
 cdef void bzmpop(Call* c) noexcept nogil:
-    pop_several(c, b"zmpop")
+    blocking_pop_several(c, b"zmpop")
 
 
-cdef void move(Call* c, const char* name) noexcept nogil:
+cdef void blocking_move(Call* c, const char* name) noexcept nogil:
     """BLMOVE and BRPOPLPUSH. The arguments are those of the non-blocking command `name`, followed by the timeout."""
     cdef bint refused = False
     cdef int64_t timeout_ms
@@ -138,11 +138,11 @@ cdef void blmove(Call* c) noexcept nogil:
         if not (is_word(side, b"left") or is_word(side, b"right")):
             reply_syntax(c)
             return
-    move(c, b"lmove")
+    blocking_move(c, b"lmove")
 
 
 cdef void brpoplpush(Call* c) noexcept nogil:
-    move(c, b"rpoplpush")
+    blocking_move(c, b"rpoplpush")
 
 
 declare(b"blmove", blmove, 6, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_BLOCKING | FLAG_NO_SCRIPT, 1, 2, 1, GROUP_LIST,

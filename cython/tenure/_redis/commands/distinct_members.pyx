@@ -19,7 +19,7 @@ cdef void distinct_init(Distinct* d) noexcept nogil:
     d.factor = random_below(UINT64_MAX) | 1
 
 
-cdef inline uint32_t hash_of(const Distinct* d, Key member) noexcept nogil:
+cdef inline uint32_t member_hash(const Distinct* d, Key member) noexcept nogil:
     """Hash a member. Unlike the store's digest, this function has no collisions that hold for every seed."""
     cdef uint64_t state = folded(d.seed ^ member.size, d.factor), word
     cdef size_t at = 0
@@ -53,7 +53,7 @@ cdef bint double_slots(Distinct* d) noexcept nogil:
 
 
 cdef int64_t distinct_number(Distinct* d, Key member) noexcept nogil:
-    cdef uint64_t hash = hash_of(d, member)
+    cdef uint64_t hash = member_hash(d, member)
     cdef uint32_t number
     cdef size_t at
     if 2 * d.members.size >= d.slots.size and not double_slots(d):

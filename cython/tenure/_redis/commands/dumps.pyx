@@ -20,7 +20,7 @@ from tenure._redis.encodings.rdb cimport (
     VALUE_VALKEY_TIMED_HASH, Reading, Value, Writing, checksum, payload_version, read_length, read_little, read_string,
     reading_begin, reading_release, write_bytes, write_length, write_string,
 )
-from tenure._redis.encodings.rdb_streams cimport stream_read, stream_write
+from tenure._redis.encodings.rdb_streams cimport read_stream_dump, stream_write
 from tenure._redis.encodings.scored cimport member_of, put_scored, score_of
 from tenure._redis.encodings.stream_records cimport Stream, stream_open
 from tenure._redis.table cimport declare
@@ -306,7 +306,7 @@ cdef bint read_value(Reading* r, Restoring* t) noexcept nogil:
         memset(&s, 0, sizeof(s))
         s.call = t.call
         s.key = t.key
-        return stream_read(r, &s, kind, t.applies)
+        return read_stream_dump(r, &s, kind, t.applies)
     r.bad = True
     return True
 
@@ -328,7 +328,7 @@ cdef bint read_all(Call* c, Key value, bint applies) noexcept nogil:
     return done
 
 
-cdef struct Options:
+cdef struct RestoreOptions:
     bint replaces
     bint absolute               # ABSTTL
     int64_t ttl_ms
@@ -345,7 +345,7 @@ cdef bint take_use(Call* c, Key argument, int64_t most, const char* invalid, int
     return True
 
 
-cdef void restore_use(Call* c, const Options* o) noexcept nogil:
+cdef void restore_use(Call* c, const RestoreOptions* o) noexcept nogil:
     """Apply IDLETIME or FREQ to the key. Access statistics are not replicated, so only this leader has the new value."""
     if c.store.uses.databases >> c.database & 1 and (o.frequency if c.store.uses.by_frequency else o.idle_s) >= 0:
         take_reads(c.store, c.now_ms)
@@ -354,9 +354,9 @@ cdef void restore_use(Call* c, const Options* o) noexcept nogil:
             <uint32_t>max(o.frequency, <int64_t>0))
 
 
-cdef bint take_options(Call* c, Options* o) noexcept nogil:
+cdef bint take_restore_options(Call* c, RestoreOptions* o) noexcept nogil:
     cdef uint32_t i = 4
-    o[0] = Options(False, False, 0, -1, -1)
+    o[0] = RestoreOptions(False, False, 0, -1, -1)
     while i < c.count:
         if is_word(c.arguments[i], b"replace"):
             o.replaces = True
@@ -393,8 +393,8 @@ cdef bint is_readable(Key payload) noexcept nogil:
 
 cdef void restore(Call* c) noexcept nogil:
     cdef Key payload = c.arguments[3]
-    cdef Options o
-    if not take_options(c, &o):
+    cdef RestoreOptions o
+    if not take_restore_options(c, &o):
         return
     if not o.replaces and find_key(c, c.arguments[1]) != NULL:
         reply_error(c, b"BUSYKEY Target key name already exists.")

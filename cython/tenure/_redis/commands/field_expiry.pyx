@@ -50,7 +50,7 @@ cdef struct Request:
 
 # ---------------------------------------------------------------------------------------------------------- arguments
 
-cdef bint refuse(Call* c, const char* why) noexcept nogil:
+cdef bint refuse_fields(Call* c, const char* why) noexcept nogil:
     reply_error(c, why)
     return False
 
@@ -58,11 +58,11 @@ cdef bint refuse(Call* c, const char* why) noexcept nogil:
 cdef bint refuse_unknown(Call* c, Key word) noexcept nogil:
     cdef char text[256]
     snprintf(text, sizeof(text), b"ERR unknown argument: %.*s", <int>min(word.size, <uint32_t>200), word.bytes)
-    return refuse(c, text)
+    return refuse_fields(c, text)
 
 
 cdef bint may_expire_fields(Call* c) noexcept nogil:
-    return c.store.head.kinds >= EFFECT_FIELD_END or refuse(
+    return c.store.head.kinds >= EFFECT_FIELD_END or refuse_fields(
         c, b"ERR hash fields get TTLs only once all members have run this version of tenure for upgrade_trial_s: "
         b"upgrade all members, and wait or lower that setting")
 
@@ -73,7 +73,7 @@ cdef bint take_field_end(Call* c, ExpiryWord word, Key argument, Request* r) noe
     if not take_integer(c, argument, &value):
         return False
     if value < 0:
-        return refuse(c, b"ERR invalid expire time, must be >= 0")
+        return refuse_fields(c, b"ERR invalid expire time, must be >= 0")
     if value > (latest_field_date() - from_ms) // unit_ms:
         reply_invalid_expire(c)
         return False
@@ -86,14 +86,14 @@ cdef bint take_fields(Call* c, uint32_t* at, uint32_t width, const char* invalid
     """Parse `FIELDS numfields` at `at`, followed by `width` arguments for each field. Leaves `at` on the last argument."""
     cdef int64_t count
     if r.first:
-        return refuse(c, b"ERR FIELDS keyword specified multiple times")
+        return refuse_fields(c, b"ERR FIELDS keyword specified multiple times")
     if at[0] + 1 == c.count:
-        return refuse(c, b"ERR FIELDS requires at least numfields and one field argument")
+        return refuse_fields(c, b"ERR FIELDS requires at least numfields and one field argument")
     if not parse_integer(c.arguments[at[0] + 1], &count) or not 0 < count <= INT32_MAX:
-        return refuse(c, invalid)
+        return refuse_fields(c, invalid)
     r.first = at[0] + 2
     if count > (c.count - r.first) // width:
-        return refuse(c, b"ERR wrong number of arguments")
+        return refuse_fields(c, b"ERR wrong number of arguments")
     r.count = <uint32_t>count
     at[0] += 1 + r.count * width
     return True
@@ -103,11 +103,11 @@ cdef bint take_only_fields(Call* c, Request* r) noexcept nogil:
     """Parse the arguments of a command that has only FIELDS and no options."""
     cdef int64_t count
     if not is_word(c.arguments[2], b"fields"):
-        return refuse(c, b"ERR Mandatory argument FIELDS is missing or not at the right position")
+        return refuse_fields(c, b"ERR Mandatory argument FIELDS is missing or not at the right position")
     if not parse_integer(c.arguments[3], &count) or count < 1:
-        return refuse(c, b"ERR Number of fields must be a positive integer")
+        return refuse_fields(c, b"ERR Number of fields must be a positive integer")
     if count != c.count - 4:
-        return refuse(c, b"ERR The `numfields` parameter must match the number of arguments")
+        return refuse_fields(c, b"ERR The `numfields` parameter must match the number of arguments")
     r.first, r.count = 4, c.count - 4
     return True
 
@@ -133,19 +133,19 @@ cdef bint take_expire_request(Call* c, ExpiryWord word, Request* r) noexcept nog
                 return refuse_unknown(c, c.arguments[i])
             r.conditions |= condition_of(c.arguments[i])
         elif i + 2 >= c.count and not r.first:
-            return refuse(c, b"ERR FIELDS requires at least numfields and one field argument")
+            return refuse_fields(c, b"ERR FIELDS requires at least numfields and one field argument")
         elif not take_fields(c, &i, 1, b"ERR Parameter `numFields` should be greater than 0", r):
             return False
         i += 1
     if not r.first:
-        return refuse(c, b"ERR missing FIELDS argument")
-    return r.conditions & (r.conditions - 1) == 0 or refuse(c, b"ERR Multiple condition flags specified")
+        return refuse_fields(c, b"ERR missing FIELDS argument")
+    return r.conditions & (r.conditions - 1) == 0 or refuse_fields(c, b"ERR Multiple condition flags specified")
 
 
 cdef bint take_ttl_option(Call* c, uint32_t* at, bint sets, Request* r) noexcept nogil:
     cdef ExpiryWord word = expiry_word(c.arguments[at[0]])
     if r.has_ttl_option:
-        return refuse(
+        return refuse_fields(
             c, b"ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified" if sets else
             b"ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified")
     r.has_ttl_option = True
@@ -153,7 +153,7 @@ cdef bint take_ttl_option(Call* c, uint32_t* at, bint sets, Request* r) noexcept
         r.keeps, r.persists = sets, not sets
         return True
     at[0] += 1
-    return take_field_end(c, word, c.arguments[at[0]], r) if at[0] < c.count else refuse(c, b"ERR missing expire time")
+    return take_field_end(c, word, c.arguments[at[0]], r) if at[0] < c.count else refuse_fields(c, b"ERR missing expire time")
 
 
 cdef bint take_ex_request(Call* c, bint sets, Request* r) noexcept nogil:
@@ -169,12 +169,12 @@ cdef bint take_ex_request(Call* c, bint sets, Request* r) noexcept nogil:
         elif expiry_word(word) != EXPIRY_NONE or is_word(word, b"keepttl" if sets else b"persist"):
             taken = take_ttl_option(c, &i, sets, r)
         elif sets and (is_word(word, b"fnx") or is_word(word, b"fxx")):
-            taken = not r.conditions or refuse(c, b"ERR Only one of FXX or FNX arguments can be specified")
+            taken = not r.conditions or refuse_fields(c, b"ERR Only one of FXX or FNX arguments can be specified")
             r.conditions = IF_NEW_FIELDS if is_word(word, b"fnx") else IF_OLD_FIELDS
         else:
             taken = refuse_unknown(c, word)
         i += 1
-    return taken and (r.first != 0 or refuse(c, b"ERR missing FIELDS argument"))
+    return taken and (r.first != 0 or refuse_fields(c, b"ERR missing FIELDS argument"))
 
 
 cdef inline bint is_allowed(Call* c, const Request* r) noexcept nogil:
@@ -326,7 +326,7 @@ cdef inline bint reads_hash(Call* c) noexcept nogil:
     return not refused and not c.full
 
 
-cdef bint reply_field(Call* c, Key field) noexcept nogil:
+cdef bint reply_field_value(Call* c, Key field) noexcept nogil:
     """Reply with the field's value, or nil. Returns whether the field exists."""
     cdef Element element
     if not find_field(c, field, &element):
@@ -343,7 +343,7 @@ cdef void hgetdel(Call* c) noexcept nogil:
         return
     reply_array(c, r.count)
     for i in range(r.first, c.count):
-        if reply_field(c, c.arguments[i]) and not end_field(c, c.arguments[i], c.now_ms):
+        if reply_field_value(c, c.arguments[i]) and not end_field(c, c.arguments[i], c.now_ms):
             return
     announce_changes(c, b"hdel")
 
@@ -356,7 +356,7 @@ cdef void hgetex(Call* c) noexcept nogil:
         return
     reply_array(c, r.count)
     for i in range(r.first, r.first + r.count):
-        if reply_field(c, c.arguments[i]):
+        if reply_field_value(c, c.arguments[i]):
             any = True
             if (r.persists and not persist_field(c, c.arguments[i])) or (
                     r.expires and not end_field(c, c.arguments[i], r.end_ms)):

@@ -71,7 +71,7 @@ cdef inline bint same(Key a, Key b) noexcept nogil:
     return a.size == b.size and memcmp(a.bytes, b.bytes, a.size) == 0
 
 
-cdef bint refuse_word(Call* c, const char* format, Key word) noexcept nogil:
+cdef bint refuse_with_format(Call* c, const char* format, Key word) noexcept nogil:
     cdef char text[256]
     snprintf(text, sizeof(text), format, <int>min(word.size, <uint32_t>128), word.bytes)
     reply_error(c, text)
@@ -92,7 +92,7 @@ cdef void walk_over(Call* c, Key what, Walk* walk) noexcept nogil:
         walk_first(walk, c.base, item)
 
 
-cdef uint64_t count_of(Call* c, Key what) noexcept nogil:
+cdef uint64_t count_of_own(Call* c, Key what) noexcept nogil:
     cdef Item* item = key_find(c.base, c.root, OWN_DATABASE, what)
     return elements_count(c.base, item) if item != NULL else 0
 
@@ -153,7 +153,7 @@ cdef Key without_quotes(Key word) noexcept nogil:
     return word
 
 
-cdef bint take_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept nogil:
+cdef bint take_library_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept nogil:
     """Parse a library's first line, `#!lua name=...`. If it is invalid, reply with an error and return False."""
     cdef const char* end
     cdef const char* at
@@ -175,7 +175,7 @@ cdef bint take_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept no
         if engine.bytes == NULL:
             engine = word
         elif word.size < 5 or not is_word(key_of(word.bytes, 5), b"name="):
-            return refuse_word(c, b"ERR Invalid metadata value given: %.*s", word)
+            return refuse_with_format(c, b"ERR Invalid metadata value given: %.*s", word)
         elif named:
             reply_error(c, b"ERR Invalid metadata value, name argument was given multiple times")
             return False
@@ -189,7 +189,7 @@ cdef bint take_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept no
         reply_error(c, BAD_NAME)
         return False
     if not is_word(engine, b"lua"):
-        return refuse_word(c, b"ERR Engine '%.*s' not found", engine)
+        return refuse_with_format(c, b"ERR Engine '%.*s' not found", engine)
     return True
 
 
@@ -210,7 +210,7 @@ cdef bint register(Call* c, Interpreter* i, Key library, Key sha, Vec[char]* reg
         description = take_bytes(&r)
         if find_in(c, FUNCTIONS, lower(name, text), &there):
             c.undone = True
-            done = refuse_word(c, b"ERR Function %.*s already exists", name)
+            done = refuse_with_format(c, b"ERR Function %.*s already exists", name)
             break
         value.clear()
         if not value.reserve(library.size + name.size + <size_t>description.size + SHA_BYTES + 5 * NUMBER_BYTES):
@@ -256,11 +256,11 @@ cdef bint load_library(
     cdef Element old
     cdef uint32_t body
     cdef bint exists, done
-    if not take_heading(c, code, name, &body):
+    if not take_library_heading(c, code, name, &body):
         return False
     exists = find_in(c, LIBRARIES, name[0], &old)
     if exists and not replace:
-        return refuse_word(c, there_already, name[0])
+        return refuse_with_format(c, there_already, name[0])
     memset(&registered, 0, sizeof(registered))
     sha1_text(code.bytes, code.size, sha)
     i.functions = &registered
@@ -275,14 +275,14 @@ cdef bint load_library(
     return done
 
 
-cdef void load(Call* c) noexcept nogil:
+cdef void function_load(Call* c) noexcept nogil:
     cdef Interpreter* i
     cdef uint32_t at
     cdef bint replace = False
     cdef Key name
     for at in range(2, c.count - 1):
         if not is_word(c.arguments[at], b"replace"):
-            refuse_word(c, b"ERR Unknown option given: %.*s", c.arguments[at])
+            refuse_with_format(c, b"ERR Unknown option given: %.*s", c.arguments[at])
             return
         replace = True
     i = interpreter_for(c)
@@ -306,9 +306,9 @@ cdef bint drop_all(Call* c) noexcept nogil:
         c, drop_key(&c.store.head, OWN_DATABASE, LIBRARIES))
 
 
-cdef void flush(Call* c) noexcept nogil:
+cdef void function_flush(Call* c) noexcept nogil:
     if c.count > 3:
-        refuse_word(
+        refuse_with_format(
             c, b"ERR unknown subcommand or wrong number of arguments for '%.*s'. Try FUNCTION HELP.", c.arguments[1])
     elif c.count == 3 and not is_word(c.arguments[2], b"sync") and not is_word(c.arguments[2], b"async"):
         reply_error(c, b"ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
@@ -372,7 +372,7 @@ cdef void list_(Call* c) noexcept nogil:
             pattern = c.arguments[i]
             chosen = True
         else:
-            refuse_word(c, b"ERR Unknown argument %.*s", c.arguments[i])
+            refuse_with_format(c, b"ERR Unknown argument %.*s", c.arguments[i])
             return
         i += 1
     if pattern_refusal(pattern) != NULL:
@@ -424,12 +424,12 @@ cdef void stats(Call* c) noexcept nogil:
     reply_text(c, b"LUA")
     reply_map(c, 2)
     reply_text(c, b"libraries_count")
-    reply_integer(c, <int64_t>count_of(c, LIBRARIES))
+    reply_integer(c, <int64_t>count_of_own(c, LIBRARIES))
     reply_text(c, b"functions_count")
-    reply_integer(c, <int64_t>count_of(c, FUNCTIONS))
+    reply_integer(c, <int64_t>count_of_own(c, FUNCTIONS))
 
 
-cdef void kill(Call* c) noexcept nogil:
+cdef void function_kill(Call* c) noexcept nogil:
     kill_script(c, True)
 
 
@@ -439,7 +439,7 @@ cdef void help_(Call* c) noexcept nogil:
 
 # --------------------------------------------------------------------------------------------------------------- dumps
 
-cdef void dump(Call* c) noexcept nogil:
+cdef void function_dump(Call* c) noexcept nogil:
     """FUNCTION DUMP, in Redis's format: a marker and the text of each library, then a version and a checksum."""
     cdef Element element
     cdef Writing w
@@ -482,13 +482,13 @@ cdef bint restore_all(Call* c, Interpreter* i, Reading* r, bint replace) noexcep
     return True
 
 
-cdef void restore(Call* c) noexcept nogil:
+cdef void function_restore(Call* c) noexcept nogil:
     cdef Key payload = c.arguments[2]
     cdef bint replace, flushes
     cdef Interpreter* i
     cdef Reading r
     if c.count > 4:
-        refuse_word(
+        refuse_with_format(
             c, b"ERR unknown subcommand or wrong number of arguments for '%.*s'. Try FUNCTION HELP.", c.arguments[1])
         return
     replace = c.count == 4 and is_word(c.arguments[3], b"replace")
@@ -566,18 +566,18 @@ declare(b"fcall_ro", fcall_ro, -3, FLAG_READ | FLAG_MANY | FLAG_NO_SCRIPT | FLAG
 declare(b"function", NULL, -2, 0, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0", b"Manages function libraries.")
 declare(b"function|delete", delete, 3, FLAG_WRITE | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Deletes a library with its functions.")
-declare(b"function|dump", dump, 2, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
+declare(b"function|dump", function_dump, 2, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Serialises all libraries.")
-declare(b"function|flush", flush, -2, FLAG_WRITE | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
+declare(b"function|flush", function_flush, -2, FLAG_WRITE | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Deletes every library.")
 declare(b"function|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0", b"Lists the subcommands.")
-declare(b"function|kill", kill, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
+declare(b"function|kill", function_kill, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Kills the running function.")
 declare(b"function|list", list_, -2, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Lists the libraries and their functions.")
-declare(b"function|load", load, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
+declare(b"function|load", function_load, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Loads a library.")
-declare(b"function|restore", restore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING,
+declare(b"function|restore", function_restore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING,
         b"7.0.0", b"Loads the libraries of a dump.")
 declare(b"function|stats", stats, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Counts libraries and functions.")

@@ -10,7 +10,7 @@ from tenure._redis.call cimport (
     read_typed, reply_array, reply_bulk, reply_error, reply_integer, reply_nil, reply_nil_array, reply_number, reply_syntax,
     take_float, take_integer,
 )
-from tenure._redis.commands.sorted_sets cimport Adding, add_all
+from tenure._redis.commands.sorted_sets cimport ZaddOptions, add_all
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, encode_long_double
 from tenure._redis.encodings.geohash cimport (
     MAX_CELLS, Cell, Point, cells_around, distance_between, is_on_the_map, latitude_distance, point_at, point_geohash,
@@ -35,7 +35,7 @@ cdef bint take_point(Call* c, uint32_t i, Point* point) noexcept nogil:
     return False
 
 
-cdef bint take_unit(Call* c, Key word, double* metres) noexcept nogil:
+cdef bint take_distance_unit(Call* c, Key word, double* metres) noexcept nogil:
     if is_word(word, b"m"):
         metres[0] = 1
     elif is_word(word, b"km"):
@@ -67,7 +67,7 @@ cdef bint find_point(Call* c, const Item* item, Key member, Point* point) noexce
 cdef void geoadd(Call* c) noexcept nogil:
     cdef Vec[Scored] members
     cdef uint32_t i = 2
-    cdef Adding how
+    cdef ZaddOptions how
     cdef Scored one
     cdef Point point
     memset(&how, 0, sizeof(how))
@@ -162,7 +162,7 @@ cdef void geodist(Call* c) noexcept nogil:
     cdef bint refused
     cdef Item* item
     cdef Point a, b
-    if c.count == 5 and not take_unit(c, c.arguments[4], &metres):
+    if c.count == 5 and not take_distance_unit(c, c.arguments[4], &metres):
         return
     if c.count > 5:
         reply_syntax(c)
@@ -179,7 +179,7 @@ cdef void geodist(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ searches
 
 cdef enum Asked:
-    BY_RADIUS, BY_MEMBER, SEARCH, SEARCH_STORE
+    BY_RADIUS, BY_RADIUS_OF_MEMBER, SEARCH, SEARCH_STORE
 
 cdef enum Order:
     ANY_ORDER, NEAREST, FARTHEST
@@ -217,7 +217,7 @@ cdef bint take_radius(Call* c, uint32_t i, Search* s) noexcept nogil:
     if s.radius < 0:
         reply_error(c, b"ERR radius cannot be negative")
         return False
-    if not take_unit(c, c.arguments[i + 1], &s.metres):
+    if not take_distance_unit(c, c.arguments[i + 1], &s.metres):
         return False
     s.radius *= s.metres
     s.shaped = True
@@ -233,7 +233,7 @@ cdef bint take_box(Call* c, uint32_t i, Search* s) noexcept nogil:
     if s.width < 0 or s.height < 0:
         reply_error(c, b"ERR height or width cannot be negative")
         return False
-    if not take_unit(c, c.arguments[i + 2], &s.metres):
+    if not take_distance_unit(c, c.arguments[i + 2], &s.metres):
         return False
     s.width *= s.metres
     s.height *= s.metres
@@ -344,7 +344,7 @@ cdef bint take_search(Call* c, Asked asked, Search* s) noexcept nogil:
         if not take_point(c, 2, &s.middle) or not take_radius(c, 4, s):
             return False
         i = 6
-    elif asked == BY_MEMBER:
+    elif asked == BY_RADIUS_OF_MEMBER:
         s.shaped = True
         if not take_member(c, c.arguments[2], s) or (s.item != NULL and not take_radius(c, 3, s)):
             return False
@@ -466,7 +466,7 @@ cdef void store_found(Call* c, const Search* s, const Vec[Found]* found) noexcep
     members.release()
 
 
-cdef void run(Call* c, Asked asked) noexcept nogil:
+cdef void run_geo_search(Call* c, Asked asked) noexcept nogil:
     cdef Vec[Found] found
     cdef Search s
     if not take_search(c, asked, &s):
@@ -482,19 +482,19 @@ cdef void run(Call* c, Asked asked) noexcept nogil:
 
 
 cdef void georadius(Call* c) noexcept nogil:
-    run(c, BY_RADIUS)
+    run_geo_search(c, BY_RADIUS)
 
 
 cdef void georadiusbymember(Call* c) noexcept nogil:
-    run(c, BY_MEMBER)
+    run_geo_search(c, BY_RADIUS_OF_MEMBER)
 
 
 cdef void geosearch(Call* c) noexcept nogil:
-    run(c, SEARCH)
+    run_geo_search(c, SEARCH)
 
 
 cdef void geosearchstore(Call* c) noexcept nogil:
-    run(c, SEARCH_STORE)
+    run_geo_search(c, SEARCH_STORE)
 
 
 declare(b"geoadd", geoadd, -5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Adds locations.")

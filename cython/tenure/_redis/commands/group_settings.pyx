@@ -24,7 +24,7 @@ from tenure._store.tree.node cimport OWN_DATABASE, Key
 cdef enum:
     UNITS = 8
 
-cdef struct Setting:
+cdef struct GroupSetting:
     bint is_of_events
     MemorySetting which
     uint64_t value
@@ -75,7 +75,7 @@ cdef bint parse_databases(Key text, uint64_t* databases) noexcept nogil:
     return True
 
 
-cdef bint refuse(Call* c, Key name, const char* why) noexcept nogil:
+cdef bint refuse_setting(Call* c, Key name, const char* why) noexcept nogil:
     cdef char text[320]
     snprintf(
         text, sizeof(text), b"ERR CONFIG SET failed (possibly related to argument '%.*s') - %s",
@@ -84,28 +84,28 @@ cdef bint refuse(Call* c, Key name, const char* why) noexcept nogil:
     return False
 
 
-cdef bint take_setting(Call* c, Key name, Key text, Setting* setting) noexcept nogil:
+cdef bint take_group_setting(Call* c, Key name, Key text, GroupSetting* setting) noexcept nogil:
     """Parse one setting's name and value. If either is invalid, reply with an error and return False."""
     cdef uint32_t event_flags
-    memset(setting, 0, sizeof(Setting))
+    memset(setting, 0, sizeof(GroupSetting))
     if is_word(name, b"maxmemory"):
         setting.which = SETTING_LIMIT
-        return parse_limit(text, &setting.value) or refuse(c, name, b"argument must be a memory value")
+        return parse_limit(text, &setting.value) or refuse_setting(c, name, b"argument must be a memory value")
     if is_word(name, b"maxmemory-policy"):
         setting.which = SETTING_POLICY
-        return parse_policy(text, &setting.value) or refuse(
+        return parse_policy(text, &setting.value) or refuse_setting(
             c, name, b"argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, volatile-ttl, "
             b"allkeys-lru, allkeys-lfu, allkeys-random, noeviction")
     if is_word(name, b"evictable-databases"):
         setting.which = SETTING_DATABASES
-        return parse_databases(text, &setting.value) or refuse(c, name, b"argument must be numbers from 0 to 15, such as 1,2")
+        return parse_databases(text, &setting.value) or refuse_setting(c, name, b"argument must be numbers from 0 to 15, such as 1,2")
     if not is_word(name, b"notify-keyspace-events"):
-        return refuse(c, name, b"the group does not store this setting")
+        return refuse_setting(c, name, b"the group does not store this setting")
     setting.is_of_events = True
-    return event_flags_read(text, &event_flags) or refuse(c, name, b"Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
+    return event_flags_read(text, &event_flags) or refuse_setting(c, name, b"Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
 
 
-cdef bint store_setting(Call* c, const Setting* setting, Key text) noexcept nogil:
+cdef bint store_setting(Call* c, const GroupSetting* setting, Key text) noexcept nogil:
     if setting.is_of_events:
         return changed(c, event_flags_set(&c.store.head, text))
     return changed(c, change_memory_setting(&c.store.head, &c.store.started, setting.which, setting.value))
@@ -113,16 +113,16 @@ cdef bint store_setting(Call* c, const Setting* setting, Key text) noexcept nogi
 
 cdef void configure(Call* c) noexcept nogil:
     """TENURE.CONFIG name value [name value ...]. Changes all the settings, or none of them."""
-    cdef Setting setting
+    cdef GroupSetting setting
     cdef uint32_t i
     if c.count % 2 == 0:
         reply_syntax(c)
         return
     for i in range(1, c.count, 2):
-        if not take_setting(c, c.arguments[i], c.arguments[i + 1], &setting):
+        if not take_group_setting(c, c.arguments[i], c.arguments[i + 1], &setting):
             return
     for i in range(1, c.count, 2):
-        take_setting(c, c.arguments[i], c.arguments[i + 1], &setting)
+        take_group_setting(c, c.arguments[i], c.arguments[i + 1], &setting)
         if not store_setting(c, &setting, c.arguments[i + 1]):
             return
     store_follow_settings(c.store)
@@ -131,8 +131,8 @@ cdef void configure(Call* c) noexcept nogil:
 
 
 cdef void set_event_flags(Call* c) noexcept nogil:
-    cdef Setting setting
-    if take_setting(c, Key(b"notify-keyspace-events", 22), c.arguments[1], &setting) and store_setting(
+    cdef GroupSetting setting
+    if take_group_setting(c, Key(b"notify-keyspace-events", 22), c.arguments[1], &setting) and store_setting(
             c, &setting, c.arguments[1]):
         reply_ok(c)
 

@@ -18,7 +18,7 @@ from tenure._store.state.elements cimport TYPE_STRING
 from tenure._store.tree.node cimport Item, Key
 
 cdef enum:
-    FEW = 16                    # PFADD updates a dense string in place if at most this many registers change
+    FEW_REGISTERS = 16                    # PFADD updates a dense string in place if at most this many registers change
 
 
 cdef bint merge_key(Call* c, Key key, bint is_source, uint8_t* registers, Item** item) noexcept nogil:
@@ -71,7 +71,7 @@ cdef bint put_groups(Call* c, const uint8_t* registers, const uint32_t* position
 
 cdef void pfadd(Call* c) noexcept nogil:
     cdef uint8_t registers[REGISTERS]
-    cdef uint32_t positions[FEW]
+    cdef uint32_t positions[FEW_REGISTERS]
     cdef uint32_t i, position, raised = 0
     cdef uint8_t rank
     cdef Item* item
@@ -84,14 +84,14 @@ cdef void pfadd(Call* c) noexcept nogil:
         position = register_of(c.arguments[i], &rank)
         if rank > registers[position]:
             registers[position] = rank
-            if raised < FEW:
+            if raised < FEW_REGISTERS:
                 positions[raised] = position
             raised += 1
     if item != NULL and raised == 0:
         reply_integer(c, 0)
         return
     value = string_of(c, item)
-    if item != NULL and is_dense(value) and not has_count(value) and raised <= FEW:
+    if item != NULL and is_dense(value) and not has_count(value) and raised <= FEW_REGISTERS:
         done = put_groups(c, registers, positions, raised)
     else:
         done = put_registers(c, item, registers)

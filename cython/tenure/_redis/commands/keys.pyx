@@ -278,7 +278,7 @@ cdef void copy(Call* c) noexcept nogil:
         reply_integer(c, 1)
 
 
-cdef void flush(Call* c, uint32_t database) noexcept nogil:
+cdef void flush_keys(Call* c, uint32_t database) noexcept nogil:
     if c.count > 2 or (c.count == 2 and not is_word(c.arguments[1], b"async") and not is_word(c.arguments[1], b"sync")):
         reply_syntax(c)
     elif changed(c, flush_database(&c.store.head, database)):
@@ -286,11 +286,11 @@ cdef void flush(Call* c, uint32_t database) noexcept nogil:
 
 
 cdef void flushdb(Call* c) noexcept nogil:
-    flush(c, c.database)
+    flush_keys(c, c.database)
 
 
 cdef void flushall(Call* c) noexcept nogil:
-    flush(c, ALL_DATABASES)
+    flush_keys(c, ALL_DATABASES)
 
 
 cdef bint swap_and_record(Head* h, uint32_t one, uint32_t other) noexcept nogil:

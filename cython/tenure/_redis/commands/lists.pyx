@@ -121,7 +121,7 @@ cdef void store_list(Call* c, Key key, Vec[Key]* values) noexcept nogil:
     copies.release()
 
 
-cdef bint pop_one(Call* c, Key key, const Item* item, bint left) noexcept nogil:
+cdef bint pop_list_element(Call* c, Key key, const Item* item, bint left) noexcept nogil:
     """Reply with the element at the left or right end, and remove it."""
     cdef Element element
     element_at_end(c, item, left, &element)
@@ -129,7 +129,7 @@ cdef bint pop_one(Call* c, Key key, const Item* item, bint left) noexcept nogil:
     return changed(c, drop_element(&c.store.head, c.database, key, element.key))
 
 
-cdef void pop_several(Call* c, Key key, bint left, uint64_t count) noexcept nogil:
+cdef void pop_list_elements(Call* c, Key key, bint left, uint64_t count) noexcept nogil:
     cdef bint refused
     cdef Item* item = list_at(c, key, &refused)
     cdef uint64_t length = length_of(c, item), _i
@@ -149,7 +149,7 @@ cdef void pop_several(Call* c, Key key, bint left, uint64_t count) noexcept nogi
     announce_changes(c, b"lpop" if left else b"rpop")
 
 
-cdef void pop(Call* c, bint left) noexcept nogil:
+cdef void pop_list(Call* c, bint left) noexcept nogil:
     cdef bint refused
     cdef Item* item
     cdef int64_t count = 0
@@ -168,17 +168,17 @@ cdef void pop(Call* c, bint left) noexcept nogil:
         else:
             reply_nil(c)
     elif c.count == 3:
-        pop_several(c, c.arguments[1], left, <uint64_t>count)
+        pop_list_elements(c, c.arguments[1], left, <uint64_t>count)
     else:
-        pop_one(c, c.arguments[1], item, left)
+        pop_list_element(c, c.arguments[1], item, left)
 
 
 cdef void lpop(Call* c) noexcept nogil:
-    pop(c, True)
+    pop_list(c, True)
 
 
 cdef void rpop(Call* c) noexcept nogil:
-    pop(c, False)
+    pop_list(c, False)
 
 
 cdef void move_one(Call* c, Key source, Key target, bint left, bint to_left) noexcept nogil:
@@ -207,7 +207,7 @@ cdef void move_one(Call* c, Key source, Key target, bint left, bint to_left) noe
     value.bytes = bytes
     if push_one(c, target, to_left, value):     # push before popping, so a rotated list is never empty and keeps its TTL
         announce_changes(c, b"lpush" if to_left else b"rpush")
-        pop_one(c, source, list_at(c, source, &refused), left)
+        pop_list_element(c, source, list_at(c, source, &refused), left)
         announce_changes(c, b"lpop" if left else b"rpop")
     if bytes != copy:
         free(bytes)
@@ -244,7 +244,7 @@ cdef void lmpop(Call* c) noexcept nogil:
         if list_at(c, c.arguments[i], &refused) != NULL and not refused:
             reply_array(c, 2)
             reply_bulk(c, c.arguments[i])
-            pop_several(c, c.arguments[i], left, <uint64_t>count)
+            pop_list_elements(c, c.arguments[i], left, <uint64_t>count)
             return
         if refused:
             return
@@ -286,7 +286,7 @@ cdef void lindex(Call* c) noexcept nogil:
             reply_nil(c)
 
 
-cdef bint take_range(Call* c, const Item* item, int64_t begin, int64_t end, int64_t* first, int64_t* count) noexcept nogil:
+cdef bint take_list_range(Call* c, const Item* item, int64_t begin, int64_t end, int64_t* first, int64_t* count) noexcept nogil:
     """Convert inclusive start and stop indexes to `first` and `count`. Returns False if the range is empty."""
     cdef int64_t length = <int64_t>length_of(c, item)
     begin = max(begin + length if begin < 0 else begin, <int64_t>0)
@@ -307,7 +307,7 @@ cdef void lrange(Call* c) noexcept nogil:
     item = list_at(c, c.arguments[1], &refused)
     if refused:
         return
-    if not take_range(c, item, begin, end, &begin, &count):
+    if not take_list_range(c, item, begin, end, &begin, &count):
         reply_array(c, 0)
         return
     reply_array(c, <uint64_t>count)
@@ -335,7 +335,7 @@ cdef void ltrim(Call* c) noexcept nogil:
         return
     length = length_of(c, item)
     if item != NULL:
-        if not take_range(c, item, begin, end, &begin, &count):
+        if not take_list_range(c, item, begin, end, &begin, &count):
             if not changed(c, drop_key(&c.store.head, c.database, c.arguments[1])):
                 return
         elif not drop_ranked(c, <uint64_t>(begin + count), length - <uint64_t>(begin + count)) or not drop_ranked(

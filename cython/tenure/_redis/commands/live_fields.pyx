@@ -65,7 +65,7 @@ cdef inline Element element_at(const char* base, const Item* item, uint64_t rank
     return element
 
 
-cdef inline Key name_in(Element member) noexcept nogil:
+cdef inline Key field_name_in(Element member) noexcept nogil:
     return Key(member.key.bytes + FRONT_BYTES, member.key.size - FRONT_BYTES)
 
 
@@ -79,7 +79,7 @@ cdef uint64_t ttls_before(const char* base, const Item* ends, Key field) noexcep
         return tree_rank(base, tree, field)
     walk_first(&w, base, ends)
     while walk_element(&w, &member):
-        count += key_compare(name_in(member), field) < 0
+        count += key_compare(field_name_in(member), field) < 0
         walk_next(&w)
     return count
 
@@ -106,7 +106,7 @@ cdef Element live_field_at(const Call* c, const LiveFields* live, uint64_t numbe
     cdef uint64_t with_ttl = elements_count(c.base, live.ends) - live.expired
     if number >= with_ttl:
         return lasting_field_at(c.base, live, number - with_ttl)
-    element_find(c.base, live.hash, name_in(element_at(c.base, live.ends, live.expired + number)), &element)
+    element_find(c.base, live.hash, field_name_in(element_at(c.base, live.ends, live.expired + number)), &element)
     return element
 
 

@@ -19,7 +19,7 @@ cdef extern from "<algorithm>" namespace "std" nogil:
     bint binary_search(const Key* begin, const Key* end, Key key, Relation before) noexcept
 
 
-cdef bint precedes(Key a, Key b) noexcept nogil:
+cdef bint key_precedes(Key a, Key b) noexcept nogil:
     return key_compare(a, b) < 0
 
 
@@ -52,7 +52,7 @@ cdef bint gather_members(Call* c, Vec[Item*]* sets, Vec[Key]* members) noexcept 
             walk_next(&w)
     enough = enough and members.append(distinct.members.data, distinct.members.size)
     distinct_release(&distinct)
-    sort_keys(members.data, members.data + members.size, precedes)
+    sort_keys(members.data, members.data + members.size, key_precedes)
     return enough
 
 
@@ -81,7 +81,7 @@ cdef bint is_subtracted(Call* c, const Subtracted* s, Key member) noexcept nogil
     for i in range(s.sets.size):
         if element_find(c.base, s.sets.data[i], member, &element):
             return True
-    return binary_search(s.members.data, s.members.data + s.members.size, member, precedes)
+    return binary_search(s.members.data, s.members.data + s.members.size, member, key_precedes)
 
 
 cdef void release_subtracted(Subtracted* s) noexcept nogil:

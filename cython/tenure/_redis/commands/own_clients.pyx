@@ -105,7 +105,7 @@ cdef inline bint is_behind(Key key, Key first, Key end, bint backwards) noexcept
     return end.size != 0 and key_compare(key, end) >= 0
 
 
-cdef void read(Call* c) noexcept nogil:
+cdef void tenure_read(Call* c) noexcept nogil:
     cdef Key first = c.arguments[2], end = c.arguments[3], key
     cdef bint backwards = is_word(c.arguments[4], b"-")
     cdef size_t begin = c.reply.size, page
@@ -369,7 +369,7 @@ cdef void call(Call* c) noexcept nogil:
         ask(c, 0)
 
 
-cdef void take(Call* c) noexcept nogil:
+cdef void tenure_take(Call* c) noexcept nogil:
     if c.store == NULL:
         c.undecided = True
     else:
@@ -456,7 +456,7 @@ declare(b"tenure.holders", list_locks, 3, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_M
         b"Lists locks with their holders.")
 declare(b"tenure.locks", list_locks, 1, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
         b"Lists the locks that are held.")
-declare(b"tenure.read", read, 6, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
+declare(b"tenure.read", tenure_read, 6, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
         b"Returns keys in order, for tenure's own clients.")
-declare(b"tenure.take", take, 2, FLAG_WRITE | FLAG_BLOCKING | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
+declare(b"tenure.take", tenure_take, 2, FLAG_WRITE | FLAG_BLOCKING | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
         b"Waits for a lock, for tenure's own clients.")

@@ -157,14 +157,14 @@ cdef void randomkey(Call* c) noexcept nogil:
 
 # ---------------------------------------------------------------------------------------------------------- arguments
 
-cdef bint take_cursor(Call* c, Key argument, uint64_t* cursor) noexcept nogil:
+cdef bint take_scan_cursor(Call* c, Key argument, uint64_t* cursor) noexcept nogil:
     if parse_unsigned(argument, cursor):
         return True
     reply_error(c, b"ERR invalid cursor")
     return False
 
 
-cdef bint take_options(Call* c, uint32_t i, bint keys, Scan* s) noexcept nogil:
+cdef bint take_scan_options(Call* c, uint32_t i, bint keys, Scan* s) noexcept nogil:
     cdef int64_t count = 10
     s.any_name = True
     while i < c.count:
@@ -211,7 +211,7 @@ cdef void scan(Call* c) noexcept nogil:
     cdef Scan s
     memset(&found, 0, sizeof(found))
     begin_scan(&s)
-    if not take_cursor(c, c.arguments[1], &s.cursor) or not take_options(c, 2, True, &s):
+    if not take_scan_cursor(c, c.arguments[1], &s.cursor) or not take_scan_options(c, 2, True, &s):
         return
     if scan_keys(c, &s, &found):
         reply_cursor(c, s.cursor)
@@ -289,10 +289,10 @@ cdef void scan_elements(Call* c, Type type) noexcept nogil:
     cdef Scan s
     memset(&found, 0, sizeof(found))
     begin_scan(&s)
-    if not take_cursor(c, c.arguments[2], &s.cursor):
+    if not take_scan_cursor(c, c.arguments[2], &s.cursor):
         return
     item = find_typed(c, c.arguments[1], type, &refused)
-    if refused or (item != NULL and not take_options(c, 3, False, &s)):
+    if refused or (item != NULL and not take_scan_options(c, 3, False, &s)):
         return
     s.field_ends = field_ends_find(c.base, c.root, c.database, c.arguments[1])
     if item == NULL:

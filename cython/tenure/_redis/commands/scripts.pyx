@@ -118,7 +118,7 @@ cdef bint take_flags(Call* c, Key words, uint32_t* flags) noexcept nogil:
         words = key_of(end + 1, words.size - word.size - 1)
 
 
-cdef bint take_heading(Call* c, Key text, uint32_t* flags, uint32_t* body) noexcept nogil:
+cdef bint take_script_heading(Call* c, Key text, uint32_t* flags, uint32_t* body) noexcept nogil:
     """Parse a script's optional `#!lua flags=...` line, and set `body` to the offset at which the line ends.
 
     If the line is invalid, reply with an error and return False.
@@ -155,7 +155,7 @@ cdef int compile_text(Call* c, Interpreter* i, Key sha, Key text) noexcept nogil
     """Compile a script and return its slot in the interpreter. On failure, reply with an error and return -1."""
     cdef uint32_t flags, body
     cdef int script
-    if not take_heading(c, text, &flags, &body):
+    if not take_script_heading(c, text, &flags, &body):
         return -1
     script = add_script(i, sha, text, body, flags, False)
     if script < 0:
@@ -249,7 +249,7 @@ cdef void evalsha_ro(Call* c) noexcept nogil:
 
 # -------------------------------------------------------------------------------------------------------------- SCRIPT
 
-cdef void load(Call* c) noexcept nogil:
+cdef void script_load(Call* c) noexcept nogil:
     cdef Interpreter* i = interpreter_for(c)
     cdef int script
     if i == NULL:
@@ -260,7 +260,7 @@ cdef void load(Call* c) noexcept nogil:
     give_interpreter(i)
 
 
-cdef void exists(Call* c) noexcept nogil:
+cdef void script_exists(Call* c) noexcept nogil:
     cdef char sha[SHA_BYTES]
     cdef Key text
     cdef uint32_t i
@@ -273,7 +273,7 @@ cdef void exists(Call* c) noexcept nogil:
         reply_integer(c, text_in_state(c, key_of(sha, SHA_BYTES), &text))
 
 
-cdef void flush(Call* c) noexcept nogil:
+cdef void script_flush(Call* c) noexcept nogil:
     if c.count > 3 or (c.count == 3 and not is_word(c.arguments[2], b"sync") and not is_word(c.arguments[2], b"async")):
         reply_error(c, b"ERR SCRIPT FLUSH only support SYNC|ASYNC option")
     elif changed(c, drop_key(&c.store.head, OWN_DATABASE, SCRIPTS)) and changed(
@@ -281,7 +281,7 @@ cdef void flush(Call* c) noexcept nogil:
         reply_ok(c)
 
 
-cdef void kill(Call* c) noexcept nogil:
+cdef void script_kill(Call* c) noexcept nogil:
     kill_script(c, False)
 
 
@@ -298,12 +298,12 @@ declare(b"evalsha", evalsha, -3, FLAG_MAY_READ | FLAG_MANY | FLAG_NO_SCRIPT | FL
 declare(b"evalsha_ro", evalsha_ro, -3, FLAG_READ | FLAG_MANY | FLAG_NO_SCRIPT | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SCRIPTING,
         b"7.0.0", b"Runs a cached read-only script by its SHA1.")
 declare(b"script", NULL, -2, 0, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0", b"Manages the script cache.")
-declare(b"script|exists", exists, -3, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
+declare(b"script|exists", script_exists, -3, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
         b"Checks which scripts are cached.")
-declare(b"script|flush", flush, -2, FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
+declare(b"script|flush", script_flush, -2, FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
         b"Empties the script cache.")
 declare(b"script|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_SCRIPTING, b"5.0.0", b"Lists the subcommands.")
-declare(b"script|kill", kill, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
+declare(b"script|kill", script_kill, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
         b"Kills the running script.")
-declare(b"script|load", load, 3, FLAG_MANY | FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
+declare(b"script|load", script_load, 3, FLAG_MANY | FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
         b"Caches a script, and returns its SHA1.")

@@ -167,7 +167,7 @@ cdef void srandmember(Call* c) noexcept nogil:
         free(ranks)
 
 
-cdef bint pop_one(Call* c, const Item* item) noexcept nogil:
+cdef bint pop_random_member(Call* c, const Item* item) noexcept nogil:
     """Reply with a random member, and remove it."""
     cdef Walk w
     cdef Element element
@@ -198,7 +198,7 @@ cdef void spop(Call* c) noexcept nogil:
     count = min(count, <int64_t>all)
     if c.count == 3:
         reply_set(c, <uint64_t>count)
-    while count and pop_one(c, item):
+    while count and pop_random_member(c, item):
         count -= 1
         item = set_of(c, &refused)
 
@@ -244,7 +244,7 @@ cdef bint in_earlier(Call* c, const Sets* sets, uint32_t end, Key member) noexce
     return False
 
 
-cdef uint64_t combine(Call* c, Sets* sets, Combination how, uint64_t limit, Vec[Key]* found) noexcept nogil:
+cdef uint64_t combine_sets(Call* c, Sets* sets, Combination how, uint64_t limit, Vec[Key]* found) noexcept nogil:
     """Count the result's members up to `limit`, and add them to `found` unless it is null. They point into the sets."""
     cdef uint64_t count = 0
     cdef uint32_t i, last = 1
@@ -289,14 +289,14 @@ cdef uint64_t combine(Call* c, Sets* sets, Combination how, uint64_t limit, Vec[
     return count
 
 
-cdef void reply_combined(Call* c, Combination how) noexcept nogil:
+cdef void reply_combined_sets(Call* c, Combination how) noexcept nogil:
     cdef Sets sets
     cdef Vec[Key] found
     cdef uint64_t count, i
     memset(&found, 0, sizeof(found))
     if not take_sets(c, 1, c.count - 1, &sets):
         return
-    count = combine(c, &sets, how, <uint64_t>INT64_MAX, &found)
+    count = combine_sets(c, &sets, how, <uint64_t>INT64_MAX, &found)
     reply_set(c, count)
     for i in range(found.size):
         reply_bulk(c, found.data[i])
@@ -314,7 +314,7 @@ cdef void store_combined(Call* c, Combination how) noexcept nogil:
     memset(&copies, 0, sizeof(copies))
     if not take_sets(c, 2, c.count - 2, &sets):
         return
-    count = combine(c, &sets, how, <uint64_t>INT64_MAX, &found)
+    count = combine_sets(c, &sets, how, <uint64_t>INT64_MAX, &found)
     if changed(c, not c.lost and copy_keys(&found, &copies)) and changed(c, drop_key(&c.store.head, c.database, target)):
         for i in range(found.size):
             if not changed(c, put_element(&c.store.head, c.database, target, TYPE_SET, found.data[i], NOTHING)):
@@ -326,15 +326,15 @@ cdef void store_combined(Call* c, Combination how) noexcept nogil:
 
 
 cdef void sinter(Call* c) noexcept nogil:
-    reply_combined(c, INTERSECTION)
+    reply_combined_sets(c, INTERSECTION)
 
 
 cdef void sunion(Call* c) noexcept nogil:
-    reply_combined(c, UNION)
+    reply_combined_sets(c, UNION)
 
 
 cdef void sdiff(Call* c) noexcept nogil:
-    reply_combined(c, DIFFERENCE)
+    reply_combined_sets(c, DIFFERENCE)
 
 
 cdef void sinterstore(Call* c) noexcept nogil:
@@ -384,7 +384,7 @@ cdef void sintercard(Call* c) noexcept nogil:
             return
         i += 2
     if take_sets(c, 2, <uint32_t>keys, &sets):
-        reply_integer(c, <int64_t>combine(c, &sets, INTERSECTION, <uint64_t>limit if limit else <uint64_t>INT64_MAX, NULL))
+        reply_integer(c, <int64_t>combine_sets(c, &sets, INTERSECTION, <uint64_t>limit if limit else <uint64_t>INT64_MAX, NULL))
         sets.items.release()
 
 

@@ -49,7 +49,7 @@ cdef extern from "<algorithm>" namespace "std" nogil:
 
 # ---------------------------------------------------------------------------------------------------------- arguments
 
-cdef bint take_sets(Call* c, uint32_t begin, uint32_t count, Sources* s) noexcept nogil:
+cdef bint take_source_sets(Call* c, uint32_t begin, uint32_t count, Sources* s) noexcept nogil:
     cdef Source one
     cdef uint32_t i
     for i in range(count):
@@ -88,7 +88,7 @@ cdef bint take_aggregate(Call* c, Key word, Sources* s) noexcept nogil:
     return True
 
 
-cdef bint take_limit(Call* c, Key argument, Sources* s) noexcept nogil:
+cdef bint take_combination_limit(Call* c, Key argument, Sources* s) noexcept nogil:
     cdef int64_t limit
     if not parse_integer(argument, &limit) or limit < 0:
         reply_error(c, b"ERR LIMIT can't be negative")
@@ -97,7 +97,7 @@ cdef bint take_limit(Call* c, Key argument, Sources* s) noexcept nogil:
     return True
 
 
-cdef bint take_options(Call* c, uint32_t i, Combination how, Purpose purpose, Sources* s) noexcept nogil:
+cdef bint take_combination_options(Call* c, uint32_t i, Combination how, Purpose purpose, Sources* s) noexcept nogil:
     cdef bint scored = how != DIFFERENCE and purpose != COUNTS
     cdef Key word
     while i < c.count:
@@ -114,7 +114,7 @@ cdef bint take_options(Call* c, uint32_t i, Combination how, Purpose purpose, So
             s.scores = True
         elif purpose == COUNTS and is_word(word, b"limit") and i + 1 < c.count:
             i += 1
-            if not take_limit(c, c.arguments[i], s):
+            if not take_combination_limit(c, c.arguments[i], s):
                 return False
         else:
             reply_syntax(c)
@@ -136,7 +136,7 @@ cdef bint take_sources(Call* c, uint32_t begin, Combination how, Purpose purpose
     if count > <int64_t>c.count - begin - 1:
         reply_syntax(c)
         return False
-    return take_sets(c, begin + 1, <uint32_t>count, s) and take_options(
+    return take_source_sets(c, begin + 1, <uint32_t>count, s) and take_combination_options(
         c, begin + 1 + <uint32_t>count, how, purpose, s)
 
 
@@ -222,7 +222,7 @@ cdef bint unite(Call* c, const Sources* s, Vec[Scored]* found) noexcept nogil:
     return number >= 0
 
 
-cdef uint64_t combine(Call* c, Sources* s, Combination how, Vec[Scored]* found) noexcept nogil:
+cdef uint64_t combine_scored(Call* c, Sources* s, Combination how, Vec[Scored]* found) noexcept nogil:
     """Count the result's members up to the limit, and add them to `found` unless it is null."""
     cdef Source* first = s.sets.data
     cdef uint64_t count = 0
@@ -258,14 +258,14 @@ cdef uint64_t combine(Call* c, Sources* s, Combination how, Vec[Scored]* found) 
     return count
 
 
-cdef void reply_combined(Call* c, const Vec[Scored]* found, bint scores) noexcept nogil:
+cdef void reply_combined_scored(Call* c, const Vec[Scored]* found, bint scores) noexcept nogil:
     cdef uint64_t i
     reply_scored_header(c, found.size, scores)
     for i in range(found.size):
         reply_scored(c, found.data[i].member, found.data[i].score, scores)
 
 
-cdef void run(Call* c, Combination how, Purpose purpose) noexcept nogil:
+cdef void run_combination(Call* c, Combination how, Purpose purpose) noexcept nogil:
     cdef Sources s
     cdef Vec[Scored] found
     memset(&s, 0, sizeof(s))
@@ -273,12 +273,12 @@ cdef void run(Call* c, Combination how, Purpose purpose) noexcept nogil:
     s.limit = <uint64_t>INT64_MAX
     if take_sources(c, 2 if purpose == STORES else 1, how, purpose, &s):
         if purpose == COUNTS:
-            reply_integer(c, <int64_t>combine(c, &s, how, NULL))
+            reply_integer(c, <int64_t>combine_scored(c, &s, how, NULL))
         else:
-            combine(c, &s, how, &found)
+            combine_scored(c, &s, how, &found)
             sort_scored(&found)
             if purpose == SAYS:
-                reply_combined(c, &found, s.scores)
+                reply_combined_scored(c, &found, s.scores)
             elif not c.full:
                 store_scored(c, c.arguments[1], &found)
     found.release()
@@ -286,31 +286,31 @@ cdef void run(Call* c, Combination how, Purpose purpose) noexcept nogil:
 
 
 cdef void zunion(Call* c) noexcept nogil:
-    run(c, UNION, SAYS)
+    run_combination(c, UNION, SAYS)
 
 
 cdef void zinter(Call* c) noexcept nogil:
-    run(c, INTERSECTION, SAYS)
+    run_combination(c, INTERSECTION, SAYS)
 
 
 cdef void zdiff(Call* c) noexcept nogil:
-    run(c, DIFFERENCE, SAYS)
+    run_combination(c, DIFFERENCE, SAYS)
 
 
 cdef void zunionstore(Call* c) noexcept nogil:
-    run(c, UNION, STORES)
+    run_combination(c, UNION, STORES)
 
 
 cdef void zinterstore(Call* c) noexcept nogil:
-    run(c, INTERSECTION, STORES)
+    run_combination(c, INTERSECTION, STORES)
 
 
 cdef void zdiffstore(Call* c) noexcept nogil:
-    run(c, DIFFERENCE, STORES)
+    run_combination(c, DIFFERENCE, STORES)
 
 
 cdef void zintercard(Call* c) noexcept nogil:
-    run(c, INTERSECTION, COUNTS)
+    run_combination(c, INTERSECTION, COUNTS)
 
 
 declare(b"zdiff", zdiff, -3, FLAG_READ | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SORTED_SET, b"6.2.0",

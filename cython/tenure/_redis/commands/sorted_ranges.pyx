@@ -86,7 +86,7 @@ cdef bint parse_member_bound(Key text, Bound* bound) noexcept nogil:
     return True
 
 
-cdef bint take_range(Call* c, RangeBy by, Key low, Key high, Range* range_) noexcept nogil:
+cdef bint take_sorted_range(Call* c, RangeBy by, Key low, Key high, Range* range_) noexcept nogil:
     range_.by = by
     if by == BY_RANK:
         return take_integer(c, low, &range_.low.rank) and take_integer(c, high, &range_.high.rank)
@@ -152,7 +152,7 @@ cdef bint has_one_score(Call* c, const Item* item) noexcept nogil:
     return score_of(&first) == score_of(&last)
 
 
-cdef bint precedes(Call* c, const Item* item, uint64_t rank, const Range* range_, bint high) noexcept nogil:
+cdef bint precedes_range(Call* c, const Item* item, uint64_t rank, const Range* range_, bint high) noexcept nogil:
     """Whether the member at `rank` sorts before the beginning of the range, or with `high` before its end."""
     cdef const Bound* bound = &range_.high if high else &range_.low
     cdef Element element = element_at(c, item, rank)
@@ -161,7 +161,7 @@ cdef bint precedes(Call* c, const Item* item, uint64_t rank, const Range* range_
 
 
 cdef uint64_t find_edge(Call* c, const Item* item, Ranks within, const Range* range_, bint high, bint reversed) noexcept nogil:
-    """The rank at which `precedes` turns false. A small set is scanned in the command's direction, a large one bisected."""
+    """The rank at which `precedes_range` turns false. A small set is scanned in the command's direction, a large one bisected."""
     cdef bint scans = elements_count(c.base, item) <= SCANNED_MEMBERS
     cdef uint64_t rank
     while within.begin < within.end:
@@ -169,7 +169,7 @@ cdef uint64_t find_edge(Call* c, const Item* item, Ranks within, const Range* ra
             rank = within.end - 1 if reversed else within.begin
         else:
             rank = (within.begin + within.end) // 2
-        if precedes(c, item, rank, range_, high):
+        if precedes_range(c, item, rank, range_, high):
             within.begin = rank + 1
         else:
             within.end = rank
@@ -181,7 +181,7 @@ cdef Ranks ranks_across_scores(Call* c, const Item* item, const Range* range_, b
     cdef Ranks ranks
     ranks.begin = 0
     ranks.end = elements_count(c.base, item)
-    if precedes(c, item, ranks.end - 1, range_, False) or not precedes(c, item, 0, range_, True):
+    if precedes_range(c, item, ranks.end - 1, range_, False) or not precedes_range(c, item, 0, range_, True):
         ranks.end = 0
     elif reversed:
         ranks.end = find_edge(c, item, ranks, range_, True, True)
@@ -231,7 +231,7 @@ cdef Ranks limited(Ranks ranks, bint reversed, int64_t offset, int64_t limit) no
 
 # ------------------------------------------------------------------------------------------------------------- ranges
 
-cdef struct Options:
+cdef struct RangeOptions:
     RangeBy by
     bint reversed
     bint scores
@@ -239,7 +239,7 @@ cdef struct Options:
     int64_t limit               # below 0: none
 
 
-cdef bint take_options(Call* c, uint32_t i, RangeBy by, Direction direction, bint stores, Options* o) noexcept nogil:
+cdef bint take_range_options(Call* c, uint32_t i, RangeBy by, Direction direction, bint stores, RangeOptions* o) noexcept nogil:
     cdef Key word
     o.offset = 0
     o.limit = -1
@@ -273,7 +273,7 @@ cdef bint take_options(Call* c, uint32_t i, RangeBy by, Direction direction, bin
     return True
 
 
-cdef void reply_range(Call* c, const Item* item, Ranks ranks, const Options* o) noexcept nogil:
+cdef void reply_ranks(Call* c, const Item* item, Ranks ranks, const RangeOptions* o) noexcept nogil:
     cdef uint64_t count = ranks.end - ranks.begin
     cdef Element element
     cdef Walk w
@@ -315,15 +315,15 @@ cdef void store_range(Call* c, const Item* item, Ranks ranks) noexcept nogil:
 cdef void range_from(Call* c, uint32_t source, RangeBy by, Direction direction) noexcept nogil:
     """Run a command of the ZRANGE family. `source` is the position of the source key: 2 for ZRANGESTORE, otherwise 1."""
     cdef bint refused, stores = source == 2
-    cdef Options o
+    cdef RangeOptions o
     cdef Range range_
     cdef Ranks ranks
     cdef Item* item
     cdef bint swapped
-    if not take_options(c, source + 3, by, direction, stores, &o):
+    if not take_range_options(c, source + 3, by, direction, stores, &o):
         return
     swapped = o.reversed and o.by != BY_RANK
-    if not take_range(c, o.by, c.arguments[source + 1 + swapped], c.arguments[source + 2 - swapped], &range_):
+    if not take_sorted_range(c, o.by, c.arguments[source + 1 + swapped], c.arguments[source + 2 - swapped], &range_):
         return
     item = read_typed(c, c.arguments[source], TYPE_SORTED_SET, &refused)
     if refused:
@@ -336,7 +336,7 @@ cdef void range_from(Call* c, uint32_t source, RangeBy by, Direction direction) 
     if stores:
         store_range(c, item, ranks)
     else:
-        reply_range(c, item, ranks, &o)
+        reply_ranks(c, item, ranks, &o)
 
 
 cdef void zrange(Call* c) noexcept nogil:
@@ -374,7 +374,7 @@ cdef bint take_ranks(Call* c, RangeBy by, Ranks* ranks) noexcept nogil:
     cdef bint refused
     cdef Range range_
     cdef Item* item
-    if not take_range(c, by, c.arguments[2], c.arguments[3], &range_):
+    if not take_sorted_range(c, by, c.arguments[2], c.arguments[3], &range_):
         return False
     item = find_typed(c, c.arguments[1], TYPE_SORTED_SET, &refused)
     ranks.begin = ranks.end = 0

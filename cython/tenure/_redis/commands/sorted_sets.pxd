@@ -4,7 +4,7 @@ from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Call
 from tenure._redis.encodings.scored cimport Scored
 
-cdef struct Adding:
+cdef struct ZaddOptions:
     bint nx
     bint xx
     bint gt
@@ -13,4 +13,4 @@ cdef struct Adding:
     bint increments
 
 # Performs ZADD on the sorted set that the first argument names, and replies.
-cdef void add_all(Call* c, const Adding* how, const Vec[Scored]* members) noexcept nogil
+cdef void add_all(Call* c, const ZaddOptions* how, const Vec[Scored]* members) noexcept nogil

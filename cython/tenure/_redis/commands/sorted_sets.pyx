@@ -29,7 +29,7 @@ cdef inline Item* sorted_set_of(Call* c, bint* refused) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------- adding
 
-cdef uint32_t take_adding(Call* c, Adding* how) noexcept nogil:
+cdef uint32_t take_zadd_options(Call* c, ZaddOptions* how) noexcept nogil:
     """Parse the options, and return the position of the first score."""
     cdef uint32_t i = 2
     cdef Key word
@@ -53,7 +53,7 @@ cdef uint32_t take_adding(Call* c, Adding* how) noexcept nogil:
     return i
 
 
-cdef bint adding_fits(Call* c, const Adding* how, uint32_t begin) noexcept nogil:
+cdef bint adding_fits(Call* c, const ZaddOptions* how, uint32_t begin) noexcept nogil:
     if begin == c.count or (c.count - begin) % 2:
         reply_syntax(c)
     elif how.nx and how.xx:
@@ -73,7 +73,7 @@ cdef enum Outcome:
     STORE_FULL
 
 
-cdef Outcome add_member(Call* c, const Adding* how, Key member, double* score) noexcept nogil:
+cdef Outcome add_member(Call* c, const ZaddOptions* how, Key member, double* score) noexcept nogil:
     """`score` is the requested score on entry, and the member's score on return."""
     cdef bint refused
     cdef Element element
@@ -97,7 +97,7 @@ cdef Outcome add_member(Call* c, const Adding* how, Key member, double* score) n
     return UPDATED if put_scored(c, c.arguments[1], member, score[0]) else STORE_FULL
 
 
-cdef void add_all(Call* c, const Adding* how, const Vec[Scored]* members) noexcept nogil:
+cdef void add_all(Call* c, const ZaddOptions* how, const Vec[Scored]* members) noexcept nogil:
     cdef int64_t counted = 0
     cdef bint refused
     cdef double score = 0
@@ -124,8 +124,8 @@ cdef void add_all(Call* c, const Adding* how, const Vec[Scored]* members) noexce
         reply_float(c, score + 0.0)
 
 
-cdef void add_members(Call* c, Adding* how) noexcept nogil:
-    cdef uint32_t begin = take_adding(c, how), i
+cdef void add_members(Call* c, ZaddOptions* how) noexcept nogil:
+    cdef uint32_t begin = take_zadd_options(c, how), i
     cdef Vec[Scored] members
     cdef Scored one
     if not adding_fits(c, how, begin):
@@ -142,13 +142,13 @@ cdef void add_members(Call* c, Adding* how) noexcept nogil:
 
 
 cdef void zadd(Call* c) noexcept nogil:
-    cdef Adding how
+    cdef ZaddOptions how
     memset(&how, 0, sizeof(how))
     add_members(c, &how)
 
 
 cdef void zincrby(Call* c) noexcept nogil:
-    cdef Adding how
+    cdef ZaddOptions how
     memset(&how, 0, sizeof(how))
     how.increments = True
     add_members(c, &how)
@@ -233,7 +233,7 @@ cdef void zrandmember(Call* c) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------ popping
 
-cdef void pop_several(Call* c, Key key, Item* item, bint highest, uint64_t count, bint in_pairs) noexcept nogil:
+cdef void pop_scored(Call* c, Key key, Item* item, bint highest, uint64_t count, bint in_pairs) noexcept nogil:
     """Remove members from one end, and reply with an array of them and their scores."""
     cdef uint64_t all = elements_count(c.base, item), _i
     cdef Element element
@@ -270,7 +270,7 @@ cdef void pop_end(Call* c, bint highest) noexcept nogil:
     if item == NULL or count == 0:
         reply_array(c, 0)
     else:
-        pop_several(c, c.arguments[1], item, highest, <uint64_t>count, c.count == 3 and c.protocol == 3)
+        pop_scored(c, c.arguments[1], item, highest, <uint64_t>count, c.count == 3 and c.protocol == 3)
 
 
 cdef void zpopmin(Call* c) noexcept nogil:
@@ -298,7 +298,7 @@ cdef void zmpop(Call* c) noexcept nogil:
         if item != NULL:
             reply_array(c, 2)
             reply_bulk(c, c.arguments[i])
-            pop_several(c, c.arguments[i], item, highest, <uint64_t>count, True)
+            pop_scored(c, c.arguments[i], item, highest, <uint64_t>count, True)
             announce_changes(c, b"zpopmax" if highest else b"zpopmin")
             return
     reply_nil_array(c)

@@ -39,7 +39,7 @@ cdef Key NOTHING
 NOTHING.bytes = b""
 NOTHING.size = 0
 
-cdef struct Options:
+cdef struct SortOptions:
     bint backward
     bint as_text                # ALPHA
     bint as_it_is               # BY a pattern without `*`: do not sort
@@ -50,7 +50,7 @@ cdef struct Options:
     Vec[Key] get
 
 
-cdef bint take_options(Call* c, bint stores, Options* o) noexcept nogil:
+cdef bint take_sort_options(Call* c, bint stores, SortOptions* o) noexcept nogil:
     cdef uint32_t i = 2, left
     cdef Key word
     o.limit = -1
@@ -187,7 +187,7 @@ cdef bint gather(Call* c, const Item* item, Vec[Sorted]* all) noexcept nogil:
     return True
 
 
-cdef bint weigh(Call* c, const Options* o, Vec[Sorted]* all) noexcept nogil:
+cdef bint weigh(Call* c, const SortOptions* o, Vec[Sorted]* all) noexcept nogil:
     """Look up each element's weight. If a weight must be a number and is not, reply with an error and return False."""
     cdef Sorted* one
     cdef uint64_t i
@@ -200,7 +200,7 @@ cdef bint weigh(Call* c, const Options* o, Vec[Sorted]* all) noexcept nogil:
     return True
 
 
-cdef bint put_in_order(Call* c, const Item* item, Options* o, Vec[Sorted]* all) noexcept nogil:
+cdef bint put_in_order(Call* c, const Item* item, SortOptions* o, Vec[Sorted]* all) noexcept nogil:
     if o.as_it_is and o.target.bytes != NULL and item != NULL and item.type == TYPE_SET:
         o.as_it_is = False      # a stored result needs a defined order
         o.as_text = True
@@ -216,16 +216,16 @@ cdef bint put_in_order(Call* c, const Item* item, Options* o, Vec[Sorted]* all) 
 
 # ------------------------------------------------------------------------------------------------------------ results
 
-cdef inline uint64_t first_wanted(const Options* o, uint64_t all) noexcept nogil:
+cdef inline uint64_t first_wanted(const SortOptions* o, uint64_t all) noexcept nogil:
     return min(<uint64_t>max(o.offset, <int64_t>0), all)
 
 
-cdef inline uint64_t count_wanted(const Options* o, uint64_t all) noexcept nogil:
+cdef inline uint64_t count_wanted(const SortOptions* o, uint64_t all) noexcept nogil:
     cdef uint64_t count = all - first_wanted(o, all)
     return count if o.limit < 0 else min(count, <uint64_t>o.limit)
 
 
-cdef bint collect(Call* c, const Options* o, const Vec[Sorted]* all, Vec[Key]* results) noexcept nogil:
+cdef bint collect(Call* c, const SortOptions* o, const Vec[Sorted]* all, Vec[Key]* results) noexcept nogil:
     cdef uint64_t begin = first_wanted(o, all.size), i, k
     for i in range(begin, begin + count_wanted(o, all.size)):
         if o.get.size == 0 and not results.push(all.data[i].element):
@@ -236,7 +236,7 @@ cdef bint collect(Call* c, const Options* o, const Vec[Sorted]* all, Vec[Key]* r
     return True
 
 
-cdef void answer(Call* c, const Options* o, Vec[Key]* results) noexcept nogil:
+cdef void answer(Call* c, const SortOptions* o, Vec[Key]* results) noexcept nogil:
     cdef uint64_t i
     if o.target.bytes != NULL:
         for i in range(results.size):
@@ -253,15 +253,15 @@ cdef void answer(Call* c, const Options* o, Vec[Key]* results) noexcept nogil:
             reply_bulk(c, results.data[i])
 
 
-cdef void run(Call* c, bint stores) noexcept nogil:
+cdef void run_sort(Call* c, bint stores) noexcept nogil:
     cdef Vec[Sorted] all
     cdef Vec[Key] results
-    cdef Options o
+    cdef SortOptions o
     cdef Item* item
     memset(&all, 0, sizeof(all))
     memset(&results, 0, sizeof(results))
     memset(&o, 0, sizeof(o))
-    if take_options(c, stores, &o):
+    if take_sort_options(c, stores, &o):
         item = read_key(c, c.arguments[1])
         if item != NULL and item.type != TYPE_LIST and item.type != TYPE_SET and item.type != TYPE_SORTED_SET:
             reply_wrong_type(c)
@@ -278,11 +278,11 @@ cdef void run(Call* c, bint stores) noexcept nogil:
 
 
 cdef void sort_(Call* c) noexcept nogil:
-    run(c, True)
+    run_sort(c, True)
 
 
 cdef void sort_ro(Call* c) noexcept nogil:
-    run(c, False)
+    run_sort(c, False)
 
 
 declare(b"sort", sort_, -2, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS, 1, 1, 1, GROUP_GENERIC, b"1.0.0",

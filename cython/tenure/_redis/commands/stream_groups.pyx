@@ -332,7 +332,7 @@ cdef struct Claim:
     Id last                     # LASTID: raises the group's last delivered id to at least this
 
 
-cdef bint take_number(Call* c, uint32_t at, const char* otherwise, int64_t* value) noexcept nogil:
+cdef bint take_integer_at(Call* c, uint32_t at, const char* otherwise, int64_t* value) noexcept nogil:
     if parse_integer(c.arguments[at], value):
         return True
     reply_error(c, otherwise)
@@ -352,19 +352,19 @@ cdef bint take_claim(Call* c, uint32_t i, Claim* claim) noexcept nogil:
             claim.only_ids = True
         elif is_word(word, b"idle") and i + 1 < c.count:
             i += 1
-            if not take_number(c, i, b"ERR Invalid IDLE option argument for XCLAIM", &claim.delivered_ms):
+            if not take_integer_at(c, i, b"ERR Invalid IDLE option argument for XCLAIM", &claim.delivered_ms):
                 return False
             claim.delivered_ms = c.now_ms - claim.delivered_ms if claim.delivered_ms >= 0 else -1
             timed = True
         elif is_word(word, b"time") and i + 1 < c.count:
             i += 1
-            if not take_number(c, i, b"ERR Invalid TIME option argument for XCLAIM", &claim.delivered_ms):
+            if not take_integer_at(c, i, b"ERR Invalid TIME option argument for XCLAIM", &claim.delivered_ms):
                 return False
             claim.delivered_ms = time_of_date(c, claim.delivered_ms)
             timed = True
         elif is_word(word, b"retrycount") and i + 1 < c.count:
             i += 1
-            if not take_number(c, i, b"ERR Invalid RETRYCOUNT option argument for XCLAIM", &claim.deliveries):
+            if not take_integer_at(c, i, b"ERR Invalid RETRYCOUNT option argument for XCLAIM", &claim.deliveries):
                 return False
         elif is_word(word, b"lastid") and i + 1 < c.count:
             i += 1
@@ -431,7 +431,7 @@ cdef void xclaim(Call* c) noexcept nogil:
     claim.deliveries = -1
     if not open_pending(c, &s, &group):
         return
-    if not take_number(c, 4, b"ERR Invalid min-idle-time argument for XCLAIM", &claim.idle_ms):
+    if not take_integer_at(c, 4, b"ERR Invalid min-idle-time argument for XCLAIM", &claim.idle_ms):
         return
     while options < c.count and parse_id(c.arguments[options], 0, &id):
         options += 1
@@ -455,7 +455,7 @@ cdef bint take_auto(Call* c, Claim* claim, Id* first, int64_t* limit) noexcept n
     claim.deliveries = -1
     claim.delivered_ms = c.now_ms
     limit[0] = 100
-    if not take_number(c, 4, b"ERR Invalid min-idle-time argument for XAUTOCLAIM", &claim.idle_ms):
+    if not take_integer_at(c, 4, b"ERR Invalid min-idle-time argument for XAUTOCLAIM", &claim.idle_ms):
         return False
     if not take_bound(c, c.arguments[5], True, first):
         return False

@@ -31,7 +31,7 @@ cdef uint64_t held_by(const Stream* s, const Group* group, const Consumer* consu
     return records_count(s, &held)
 
 
-cdef uint64_t count_of(const Stream* s, RecordKey prefix) noexcept nogil:
+cdef uint64_t count_of_records(const Stream* s, RecordKey prefix) noexcept nogil:
     return records_count(s, &prefix)
 
 
@@ -60,9 +60,9 @@ cdef void groups(Call* c) noexcept nogil:
         reply_text(c, b"name")
         reply_bulk(c, name_in(&element))
         reply_text(c, b"consumers")
-        reply_integer(c, <int64_t>count_of(&s, group_key(CONSUMER_RECORD, group.number)))
+        reply_integer(c, <int64_t>count_of_records(&s, group_key(CONSUMER_RECORD, group.number)))
         reply_text(c, b"pending")
-        reply_integer(c, <int64_t>count_of(&s, group_key(PENDING_RECORD, group.number)))
+        reply_integer(c, <int64_t>count_of_records(&s, group_key(PENDING_RECORD, group.number)))
         reply_text(c, b"last-delivered-id")
         reply_id(c, group.last)
         reply_text(c, b"entries-read")
@@ -106,7 +106,7 @@ cdef void consumers(Call* c) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------- STREAM
 
-cdef void reply_pending(Call* c, const Stream* s, const Group* group, RecordKey prefix, int64_t limit) noexcept nogil:
+cdef void reply_pending_info(Call* c, const Stream* s, const Group* group, RecordKey prefix, int64_t limit) noexcept nogil:
     """Reply with the pending entries of a group or of one consumer, as `prefix` selects. A group's also name their consumer."""
     cdef bint named = prefix.bytes[0] == PENDING_RECORD
     cdef uint64_t count = min(records_count(s, &prefix), <uint64_t>limit)
@@ -147,7 +147,7 @@ cdef void reply_consumers(Call* c, const Stream* s, const Group* group, int64_t 
         reply_text(c, b"pel-count")
         reply_integer(c, <int64_t>held_by(s, group, &consumer))
         reply_text(c, b"pending")
-        reply_pending(c, s, group, consumer_key(HELD_RECORD, group.number, consumer.number), limit)
+        reply_pending_info(c, s, group, consumer_key(HELD_RECORD, group.number, consumer.number), limit)
         walk_next(&w)
 
 
@@ -170,9 +170,9 @@ cdef void reply_groups(Call* c, const Stream* s, int64_t limit) noexcept nogil:
         reply_text(c, b"lag")
         reply_lag(c, s, &group)
         reply_text(c, b"pel-count")
-        reply_integer(c, <int64_t>count_of(s, group_key(PENDING_RECORD, group.number)))
+        reply_integer(c, <int64_t>count_of_records(s, group_key(PENDING_RECORD, group.number)))
         reply_text(c, b"pending")
-        reply_pending(c, s, &group, group_key(PENDING_RECORD, group.number), limit)
+        reply_pending_info(c, s, &group, group_key(PENDING_RECORD, group.number), limit)
         reply_text(c, b"consumers")
         reply_consumers(c, s, &group, limit)
         walk_next(&w)
@@ -199,7 +199,7 @@ cdef void reply_entry_at_end(Call* c, const Stream* s, bint last) noexcept nogil
         reply_nil(c)
 
 
-cdef bint take_options(Call* c, bint* full, int64_t* limit) noexcept nogil:
+cdef bint take_xinfo_options(Call* c, bint* full, int64_t* limit) noexcept nogil:
     cdef char text[128]
     full[0] = c.count > 3
     limit[0] = 10
@@ -223,7 +223,7 @@ cdef void stream(Call* c) noexcept nogil:
     cdef int64_t limit
     cdef bint full
     cdef Stream s
-    if not open_stream(c, &s) or not take_options(c, &full, &limit):
+    if not open_stream(c, &s) or not take_xinfo_options(c, &full, &limit):
         return
     reply_map(c, 9 if full else 10)
     reply_text(c, b"length")
@@ -247,7 +247,7 @@ cdef void stream(Call* c) noexcept nogil:
         reply_groups(c, &s, limit)
     else:
         reply_text(c, b"groups")
-        reply_integer(c, <int64_t>count_of(&s, kind_key(GROUP_RECORD)))
+        reply_integer(c, <int64_t>count_of_records(&s, kind_key(GROUP_RECORD)))
         reply_text(c, b"first-entry")
         reply_entry_at_end(c, &s, False)
         reply_text(c, b"last-entry")

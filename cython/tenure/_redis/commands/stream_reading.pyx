@@ -24,7 +24,7 @@ from tenure._store.tree.node cimport Key
 cdef enum:
     ID_BYTES = 42               # two numbers, a hyphen and the terminating zero
 
-cdef struct Reading:
+cdef struct XreadOptions:
     bint by_group
     bint forgets                # NOACK
     bint waits                  # BLOCK
@@ -42,7 +42,7 @@ cdef struct StreamCursor:
 
 # ---------------------------------------------------------------------------------------------------------- arguments
 
-cdef bint take_timeout(Call* c, Key argument, Reading* r) noexcept nogil:
+cdef bint take_xread_block(Call* c, Key argument, XreadOptions* r) noexcept nogil:
     r.waits = True
     if not parse_integer(argument, &r.timeout_ms):
         reply_error(c, b"ERR timeout is not an integer or out of range")
@@ -53,7 +53,7 @@ cdef bint take_timeout(Call* c, Key argument, Reading* r) noexcept nogil:
     return True
 
 
-cdef bint take_limit(Call* c, Key argument, Reading* r) noexcept nogil:
+cdef bint take_xread_count(Call* c, Key argument, XreadOptions* r) noexcept nogil:
     cdef int64_t limit
     if not take_integer(c, argument, &limit):
         return False
@@ -61,7 +61,7 @@ cdef bint take_limit(Call* c, Key argument, Reading* r) noexcept nogil:
     return True
 
 
-cdef bint take_streams(Call* c, uint32_t begin, Reading* r) noexcept nogil:
+cdef bint take_streams(Call* c, uint32_t begin, XreadOptions* r) noexcept nogil:
     cdef char text[160]
     r.keys = begin
     r.streams = (c.count - begin) // 2
@@ -74,10 +74,10 @@ cdef bint take_streams(Call* c, uint32_t begin, Reading* r) noexcept nogil:
     return False
 
 
-cdef bint take_reading(Call* c, bint by_group, Reading* r) noexcept nogil:
+cdef bint take_reading(Call* c, bint by_group, XreadOptions* r) noexcept nogil:
     cdef uint32_t i = 1, left
     cdef Key word
-    memset(r, 0, sizeof(Reading))
+    memset(r, 0, sizeof(XreadOptions))
     r.by_group = by_group
     r.limit = <uint64_t>INT64_MAX
     while i < c.count and r.keys == 0:
@@ -85,11 +85,11 @@ cdef bint take_reading(Call* c, bint by_group, Reading* r) noexcept nogil:
         left = c.count - i - 1
         if is_word(word, b"block") and left:
             i += 1
-            if not take_timeout(c, c.arguments[i], r):
+            if not take_xread_block(c, c.arguments[i], r):
                 return False
         elif is_word(word, b"count") and left:
             i += 1
-            if not take_limit(c, c.arguments[i], r):
+            if not take_xread_count(c, c.arguments[i], r):
                 return False
         elif is_word(word, b"streams") and left:
             if not take_streams(c, i + 1, r):
@@ -136,7 +136,7 @@ cdef void reply_meaningless(Call* c, int id) noexcept nogil:
     reply_error(c, text)
 
 
-cdef bint take_cursor(Call* c, const Reading* r, uint32_t i, StreamCursor* cursor) noexcept nogil:
+cdef bint take_stream_cursor(Call* c, const XreadOptions* r, uint32_t i, StreamCursor* cursor) noexcept nogil:
     cdef Key text = c.arguments[r.keys + r.streams + i]
     cdef Element last
     cdef Group group
@@ -168,7 +168,7 @@ cdef bint take_cursor(Call* c, const Reading* r, uint32_t i, StreamCursor* curso
 
 cdef bint fix_stream_ids(Call* c, FixedIds* into) noexcept nogil:
     cdef StreamCursor cursor
-    cdef Reading r
+    cdef XreadOptions r
     cdef Key* id
     cdef uint32_t i
     if c.command.run != xread or not take_reading(c, False, &r) or not r.waits:
@@ -178,7 +178,7 @@ cdef bint fix_stream_ids(Call* c, FixedIds* into) noexcept nogil:
     for i in range(r.streams):
         id = &into.arguments.data[r.keys + r.streams + i]
         c.undecided = False     # a lookup sets this if the key may have expired, which only the leader can confirm
-        if id.size == 1 and id.bytes[0] in b"$+" and take_cursor(c, &r, i, &cursor) and not c.undecided:
+        if id.size == 1 and id.bytes[0] in b"$+" and take_stream_cursor(c, &r, i, &cursor) and not c.undecided:
             id.bytes = into.texts.extend(ID_BYTES)
             id.size = snprintf(
                 <char*>id.bytes, ID_BYTES, b"%llu-%llu", <unsigned long long>cursor.behind.ms,
@@ -213,7 +213,7 @@ cdef void reply_new(const Stream* s, Id first, uint64_t limit) noexcept nogil:
         count -= 1
 
 
-cdef bint deliver(Stream* s, Group* group, const Consumer* consumer, const Reading* r) noexcept nogil:
+cdef bint deliver(Stream* s, Group* group, const Consumer* consumer, const XreadOptions* r) noexcept nogil:
     """Deliver the group's unread entries to a consumer, and mark them as pending."""
     cdef RecordKey prefix = kind_key(ENTRY_RECORD), key
     cdef Id id = group.last
@@ -273,7 +273,7 @@ cdef bint reply_held(Stream* s, const Group* group, const Consumer* consumer, Id
     return True
 
 
-cdef bint read_for_group(Call* c, const Reading* r, const StreamCursor* cursor, Key key, uint64_t* served) noexcept nogil:
+cdef bint read_for_group(Call* c, const XreadOptions* r, const StreamCursor* cursor, Key key, uint64_t* served) noexcept nogil:
     cdef Id first = cursor.behind
     cdef Consumer consumer
     cdef Group group
@@ -292,7 +292,7 @@ cdef bint read_for_group(Call* c, const Reading* r, const StreamCursor* cursor, 
     return reply_held(&s, &group, &consumer, first, r.limit)
 
 
-cdef void read_stream(Call* c, const Reading* r, const StreamCursor* cursor, Key key, uint64_t* served) noexcept nogil:
+cdef void read_stream(Call* c, const XreadOptions* r, const StreamCursor* cursor, Key key, uint64_t* served) noexcept nogil:
     cdef Id first = cursor.behind
     cdef Stream s
     if still_lacks(c, key, TYPE_STREAM):
@@ -305,7 +305,7 @@ cdef void read_stream(Call* c, const Reading* r, const StreamCursor* cursor, Key
         reply_new(&s, first, r.limit)
 
 
-cdef void wait(Call* c, const Reading* r, const Vec[StreamCursor]* cursors) noexcept nogil:
+cdef void wait(Call* c, const XreadOptions* r, const Vec[StreamCursor]* cursors) noexcept nogil:
     """Block for entries after the cursors' ids, or reply nil. The note saves the ids, so `$` keeps its current meaning."""
     cdef Key note
     note.bytes = <const char*>cursors.data
@@ -314,7 +314,7 @@ cdef void wait(Call* c, const Reading* r, const Vec[StreamCursor]* cursors) noex
         reply_nil_array(c)
 
 
-cdef void read(Call* c, const Reading* r, const Vec[StreamCursor]* cursors) noexcept nogil:
+cdef void reply_streams(Call* c, const XreadOptions* r, const Vec[StreamCursor]* cursors) noexcept nogil:
     cdef size_t begin = c.reply.size
     cdef uint64_t served = 0
     cdef uint32_t i
@@ -333,7 +333,7 @@ cdef void read(Call* c, const Reading* r, const Vec[StreamCursor]* cursors) noex
         reply_array_around(c, begin, served)
 
 
-cdef bint group_remains(Call* c, const Reading* r, Key key) noexcept nogil:
+cdef bint group_remains(Call* c, const XreadOptions* r, Key key) noexcept nogil:
     """Whether the stream and the group of a blocked XREADGROUP still exist. If not, reply with an error."""
     cdef Group group
     cdef Stream s
@@ -347,9 +347,9 @@ cdef bint group_remains(Call* c, const Reading* r, Key key) noexcept nogil:
     return True
 
 
-cdef void run(Call* c, bint by_group) noexcept nogil:
+cdef void run_xread(Call* c, bint by_group) noexcept nogil:
     cdef Vec[StreamCursor] cursors
-    cdef Reading r
+    cdef XreadOptions r
     cdef StreamCursor cursor
     cdef uint32_t i
     cdef Key note = noted(c)
@@ -364,19 +364,19 @@ cdef void run(Call* c, bint by_group) noexcept nogil:
             memcpy(&cursor, note.bytes + i * sizeof(StreamCursor), sizeof(StreamCursor))
             taken = taken and (not by_group or group_remains(c, &r, c.arguments[r.keys + i]))
         else:
-            taken = taken and take_cursor(c, &r, i, &cursor)
+            taken = taken and take_stream_cursor(c, &r, i, &cursor)
         taken = taken and cursors.push(cursor)
     if taken:
-        read(c, &r, &cursors)
+        reply_streams(c, &r, &cursors)
     cursors.release()
 
 
 cdef void xread(Call* c) noexcept nogil:
-    run(c, False)
+    run_xread(c, False)
 
 
 cdef void xreadgroup(Call* c) noexcept nogil:
-    run(c, True)
+    run_xread(c, True)
 
 
 declare(b"xread", xread, -4, FLAG_READ | FLAG_BLOCKING | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_STREAM, b"5.0.0",

@@ -60,7 +60,7 @@ cdef bint take_trim(Call* c, uint32_t* at, Trim* trim) noexcept nogil:
     return True
 
 
-cdef bint take_limit(Call* c, Key argument, Trim* trim) noexcept nogil:
+cdef bint take_trim_limit(Call* c, Key argument, Trim* trim) noexcept nogil:
     trim.limited = True
     if not take_integer(c, argument, &trim.limit):
         return False
@@ -107,7 +107,7 @@ cdef void xtrim(Call* c) noexcept nogil:
                 return
         elif is_word(c.arguments[i], b"limit") and i + 1 < c.count:
             i += 1
-            if not take_limit(c, c.arguments[i], &trim):
+            if not take_trim_limit(c, c.arguments[i], &trim):
                 return
         else:
             reply_syntax(c)
@@ -121,7 +121,7 @@ cdef void xtrim(Call* c) noexcept nogil:
 
 # -------------------------------------------------------------------------------------------------------------- adding
 
-cdef struct Adding:
+cdef struct XaddOptions:
     Trim trim
     bint only_there             # NOMKSTREAM
     bint chosen                 # the id is not `*`: the client gave at least its milliseconds
@@ -129,7 +129,7 @@ cdef struct Adding:
     Id id
 
 
-cdef bint take_new_id(Call* c, Key text, Adding* a) noexcept nogil:
+cdef bint take_new_id(Call* c, Key text, XaddOptions* a) noexcept nogil:
     a.chosen = not (text.size == 1 and text.bytes[0] == c"*")
     if not a.chosen:
         return True
@@ -138,11 +138,11 @@ cdef bint take_new_id(Call* c, Key text, Adding* a) noexcept nogil:
     return take_id(c, text, &a.id)
 
 
-cdef uint32_t take_adding(Call* c, Adding* a) noexcept nogil:
+cdef uint32_t take_xadd_options(Call* c, XaddOptions* a) noexcept nogil:
     """Parse XADD's options and id, and return the position of the id. Returns 0 after replying with an error."""
     cdef uint32_t i = 2
     cdef Key word
-    memset(a, 0, sizeof(Adding))
+    memset(a, 0, sizeof(XaddOptions))
     while i < c.count:
         word = c.arguments[i]
         if (is_word(word, b"maxlen") or is_word(word, b"minid")) and i + 1 < c.count:
@@ -150,7 +150,7 @@ cdef uint32_t take_adding(Call* c, Adding* a) noexcept nogil:
                 return 0
         elif is_word(word, b"limit") and i + 1 < c.count:
             i += 1
-            if not take_limit(c, c.arguments[i], &a.trim):
+            if not take_trim_limit(c, c.arguments[i], &a.trim):
                 return 0
         elif is_word(word, b"nomkstream"):
             a.only_there = True
@@ -162,7 +162,7 @@ cdef uint32_t take_adding(Call* c, Adding* a) noexcept nogil:
     return i if trim_fits(c, &a.trim) else 0
 
 
-cdef bint choose_id(const Stream* s, const Adding* a, Id* id) noexcept nogil:
+cdef bint choose_id(const Stream* s, const XaddOptions* a, Id* id) noexcept nogil:
     """Compute the new entry's id. Returns False if it would not be greater than the stream's last id."""
     id[0] = a.id
     if not a.chosen:
@@ -179,8 +179,8 @@ cdef bint choose_id(const Stream* s, const Adding* a, Id* id) noexcept nogil:
 
 
 cdef void xadd(Call* c) noexcept nogil:
-    cdef Adding a
-    cdef uint32_t at = take_adding(c, &a)
+    cdef XaddOptions a
+    cdef uint32_t at = take_xadd_options(c, &a)
     cdef Stream s
     cdef Id id
     if at == 0:
@@ -219,7 +219,7 @@ cdef void xlen(Call* c) noexcept nogil:
         reply_integer(c, <int64_t>entries_count(&s))
 
 
-cdef void reply_range(Call* c, bint backward) noexcept nogil:
+cdef void reply_stream_range(Call* c, bint backward) noexcept nogil:
     cdef RecordKey prefix = kind_key(ENTRY_RECORD), key
     cdef int64_t limit = INT64_MAX
     cdef uint64_t count, before
@@ -262,11 +262,11 @@ cdef void reply_range(Call* c, bint backward) noexcept nogil:
 
 
 cdef void xrange_(Call* c) noexcept nogil:
-    reply_range(c, False)
+    reply_stream_range(c, False)
 
 
 cdef void xrevrange(Call* c) noexcept nogil:
-    reply_range(c, True)
+    reply_stream_range(c, True)
 
 
 # ----------------------------------------------------------------------------------------------------- single entries
@@ -299,15 +299,15 @@ cdef void xdel(Call* c) noexcept nogil:
         reply_integer(c, gone)
 
 
-cdef struct Setting:
+cdef struct XsetidOptions:
     Id last
     Id deleted
     int64_t added               # negative: unchanged
 
 
-cdef bint take_setting(Call* c, Setting* to) noexcept nogil:
+cdef bint take_xsetid_options(Call* c, XsetidOptions* to) noexcept nogil:
     cdef uint32_t i = 3
-    memset(to, 0, sizeof(Setting))
+    memset(to, 0, sizeof(XsetidOptions))
     to.added = -1
     if not take_id(c, c.arguments[2], &to.last):
         return False
@@ -333,9 +333,9 @@ cdef bint take_setting(Call* c, Setting* to) noexcept nogil:
 
 cdef void xsetid(Call* c) noexcept nogil:
     cdef Element element
-    cdef Setting to
+    cdef XsetidOptions to
     cdef Stream s
-    if not take_setting(c, &to) or not stream_open(&s, c, c.arguments[1]):
+    if not take_xsetid_options(c, &to) or not stream_open(&s, c, c.arguments[1]):
         return
     if s.item == NULL:
         reply_error(c, b"ERR no such key")

@@ -36,7 +36,7 @@ cdef void get(Call* c) noexcept nogil:
     get_typed(c, c.arguments[1])
 
 
-cdef struct Options:
+cdef struct SetOptions:
     bint nx
     bint xx
     uint32_t equal_at           # IFEQ: the position of the argument that the value must equal; 0: none
@@ -47,10 +47,10 @@ cdef struct Options:
     uint32_t end_at
 
 
-cdef bint take_options(Call* c, uint32_t i, bint sets, Options* o) noexcept nogil:
+cdef bint take_set_options(Call* c, uint32_t i, bint sets, SetOptions* o) noexcept nogil:
     """Parse the options of SET and GETEX. As in Redis, syntax errors are reported before an invalid time."""
     cdef Key word
-    memset(o, 0, sizeof(Options))
+    memset(o, 0, sizeof(SetOptions))
     while i < c.count:
         word = c.arguments[i]
         if sets and is_word(word, b"nx") and not o.xx and not o.equal_at:
@@ -79,11 +79,11 @@ cdef bint take_options(Call* c, uint32_t i, bint sets, Options* o) noexcept nogi
 
 
 cdef void set_(Call* c) noexcept nogil:
-    cdef Options o
+    cdef SetOptions o
     cdef bint refused = False
     cdef int64_t end_ms = NEVER
     cdef Item* item
-    if not take_options(c, 3, True, &o) or (o.ends != EXPIRY_NONE and not take_end(c, o.ends, c.arguments[o.end_at], &end_ms)):
+    if not take_set_options(c, 3, True, &o) or (o.ends != EXPIRY_NONE and not take_end(c, o.ends, c.arguments[o.end_at], &end_ms)):
         return
     if o.get or o.equal_at:
         item = read_typed(c, c.arguments[1], TYPE_STRING, &refused)
@@ -143,11 +143,11 @@ cdef void getdel(Call* c) noexcept nogil:
 
 
 cdef void getex(Call* c) noexcept nogil:
-    cdef Options o
+    cdef SetOptions o
     cdef bint refused
     cdef int64_t end_ms = NEVER
     cdef Item* item
-    if not take_options(c, 2, False, &o):
+    if not take_set_options(c, 2, False, &o):
         return
     item = read_typed(c, c.arguments[1], TYPE_STRING, &refused)
     if refused:

@@ -14,7 +14,7 @@ from tenure._store.state.elements cimport TYPE_STRING
 from tenure._store.tree.node cimport Item, Key
 
 cdef enum:
-    MAX_CELLS = 1 << 27        # the size limit of the table: 512 MiB
+    MAX_TABLE_CELLS = 1 << 27        # the size limit of the table: 512 MiB
 
 cdef struct Run:
     # A contiguous match of the two strings.
@@ -22,16 +22,16 @@ cdef struct Run:
     uint32_t b
     uint32_t size
 
-cdef struct Options:
+cdef struct LcsOptions:
     bint ranges                 # IDX
     bint length                 # LEN
     bint sizes                  # WITHMATCHLEN
     int64_t least               # MINMATCHLEN
 
 
-cdef bint take_options(Call* c, Options* o) noexcept nogil:
+cdef bint take_lcs_options(Call* c, LcsOptions* o) noexcept nogil:
     cdef uint32_t i = 3
-    memset(o, 0, sizeof(Options))
+    memset(o, 0, sizeof(LcsOptions))
     while i < c.count:
         if is_word(c.arguments[i], b"idx"):
             o.ranges = True
@@ -98,7 +98,7 @@ cdef void reply_span(Call* c, uint32_t begin, uint32_t size) noexcept nogil:
     reply_integer(c, <int64_t>begin + size - 1)
 
 
-cdef void reply_ranges(Call* c, const Options* o, const Vec[Run]* runs, uint32_t length) noexcept nogil:
+cdef void reply_ranges(Call* c, const LcsOptions* o, const Vec[Run]* runs, uint32_t length) noexcept nogil:
     cdef uint64_t count = 0, i
     for i in range(runs.size):
         count += runs.data[i].size >= o.least
@@ -135,7 +135,7 @@ cdef void lcs(Call* c) noexcept nogil:
     cdef Item* one = find_key(c, c.arguments[1])
     cdef Item* other = find_key(c, c.arguments[2])
     cdef Vec[Run] runs
-    cdef Options o
+    cdef LcsOptions o
     cdef Key a, b
     cdef uint64_t cells
     cdef uint32_t length
@@ -143,12 +143,12 @@ cdef void lcs(Call* c) noexcept nogil:
     if (one != NULL and one.type != TYPE_STRING) or (other != NULL and other.type != TYPE_STRING):
         reply_error(c, b"ERR The specified keys must contain string values")
         return
-    if not take_options(c, &o):
+    if not take_lcs_options(c, &o):
         return
     a = string_of(c, one)
     b = string_of(c, other)
     cells = (<uint64_t>a.size + 1) * (<uint64_t>b.size + 1)
-    table = <uint32_t*>calloc(cells, sizeof(uint32_t)) if cells <= MAX_CELLS else NULL
+    table = <uint32_t*>calloc(cells, sizeof(uint32_t)) if cells <= MAX_TABLE_CELLS else NULL
     if table == NULL:
         reply_error(c, b"ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
         return

@@ -10,4 +10,4 @@ from tenure._redis.encodings.stream_records cimport Stream
 cdef void stream_write(Writing* w, const Stream* s) noexcept nogil
 # With `applies`, stores the stream under its key, which must not exist. Otherwise only validates the dump. Returns False if
 # the store is full.
-cdef bint stream_read(Reading* r, Stream* s, Value kind, bint applies) noexcept nogil
+cdef bint read_stream_dump(Reading* r, Stream* s, Value kind, bint applies) noexcept nogil

@@ -326,7 +326,7 @@ cdef void skip_producers(Reading* r) noexcept nogil:
     read_length(r)
 
 
-cdef bint stream_read(Reading* r, Stream* s, Value kind, bint applies) noexcept nogil:
+cdef bint read_stream_dump(Reading* r, Stream* s, Value kind, bint applies) noexcept nogil:
     cdef uint64_t count = read_length(r)
     cdef Element top
     cdef bint fits = True

@@ -141,7 +141,7 @@ cdef const Command* find_command(State* L, Interpreter* i, int count) noexcept n
     return command
 
 
-cdef const char* refusal(Interpreter* i, const Command* command, uint32_t count) noexcept nogil:
+cdef const char* command_refusal(Interpreter* i, const Command* command, uint32_t count) noexcept nogil:
     """Return the error if the script may not run this command, or null."""
     if command == NULL or (command.run == NULL and count > 1 and not command.flags & (FLAG_NO_SCRIPT | FLAG_SESSION)):
         return b"ERR Unknown Redis command called from script"
@@ -212,7 +212,7 @@ cdef int command_from(State* L, bint raises) noexcept nogil:
             return refuse_call(L, wrong, raises, True)
     if (command == NULL or command.run == NULL) and reply_connection_command(c):
         return finish_call(L, i, raises)
-    wrong = refusal(i, command, <uint32_t>count)
+    wrong = command_refusal(i, command, <uint32_t>count)
     if wrong == NULL and i.restricted:
         wrong = forbidden(i, command, <uint32_t>count)
     if wrong != NULL:
@@ -546,20 +546,20 @@ cdef void put_function(State* L, const char* name, Function function) noexcept n
     lua.setfield(L, -2, name)
 
 
-cdef void put_value(State* L, const char* name, double value) noexcept nogil:
+cdef void put_constant(State* L, const char* name, double value) noexcept nogil:
     lua.pushnumber(L, value)
     lua.setfield(L, -2, name)
 
 
 cdef void put_common(State* L) noexcept nogil:
     put_function(L, b"log", log_)
-    put_value(L, b"LOG_DEBUG", 0)
-    put_value(L, b"LOG_VERBOSE", 1)
-    put_value(L, b"LOG_NOTICE", 2)
-    put_value(L, b"LOG_WARNING", 3)
+    put_constant(L, b"LOG_DEBUG", 0)
+    put_constant(L, b"LOG_VERBOSE", 1)
+    put_constant(L, b"LOG_NOTICE", 2)
+    put_constant(L, b"LOG_WARNING", 3)
     lua.pushstring(L, b"7.4.0")
     lua.setfield(L, -2, b"REDIS_VERSION")
-    put_value(L, b"REDIS_VERSION_NUM", 0x00070400)
+    put_constant(L, b"REDIS_VERSION_NUM", 0x00070400)
 
 
 cdef void push_loading_commands(State* L) noexcept nogil:
@@ -582,8 +582,8 @@ cdef void push_commands(State* L) noexcept nogil:
     put_function(L, b"breakpoint", breakpoint_)
     put_function(L, b"debug", debug)
     put_function(L, b"replicate_commands", replicate_commands)
-    put_value(L, b"REPL_NONE", 0)
-    put_value(L, b"REPL_AOF", 1)
-    put_value(L, b"REPL_SLAVE", 2)
-    put_value(L, b"REPL_REPLICA", 2)
-    put_value(L, b"REPL_ALL", 3)
+    put_constant(L, b"REPL_NONE", 0)
+    put_constant(L, b"REPL_AOF", 1)
+    put_constant(L, b"REPL_SLAVE", 2)
+    put_constant(L, b"REPL_REPLICA", 2)
+    put_constant(L, b"REPL_ALL", 3)

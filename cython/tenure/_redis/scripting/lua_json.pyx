@@ -38,12 +38,12 @@ cdef void reset_json(Interpreter* i) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------ writing
 
-cdef void put(State* L, Interpreter* i, const char* bytes, size_t size) noexcept nogil:
+cdef void put_json(State* L, Interpreter* i, const char* bytes, size_t size) noexcept nogil:
     if i.text.size + size > MAX_TEXT or not i.text.append(bytes, size):
         lua.raise_(L, b"not enough memory")
 
 
-cdef void refuse(State* L, const char* what, const char* why) noexcept nogil:
+cdef void refuse_to_serialise(State* L, const char* what, const char* why) noexcept nogil:
     lua.raise_(L, b"Cannot serialise %s: %s", what, why)
 
 
@@ -66,42 +66,42 @@ cdef void put_string(State* L, Interpreter* i) noexcept nogil:
     cdef char escape[8]
     cdef unsigned char letter
     cdef char short_
-    put(L, i, b'"', 1)
+    put_json(L, i, b'"', 1)
     for at in range(size):
         letter = <unsigned char>text[at]
         if letter >= 32 and letter != c'"' and letter != c"\\" and letter != c"/" and letter != 127:
             continue
-        put(L, i, text + clean, at - clean)
+        put_json(L, i, text + clean, at - clean)
         clean = at + 1
         short_ = c"b" if letter == 8 else c"t" if letter == 9 else c"n" if letter == 10 else c"f" if letter == 12 else (
             c"r" if letter == 13 else <char>letter if letter >= 32 and letter != 127 else 0)
         if short_:
             escape[0] = c"\\"
             escape[1] = short_
-            put(L, i, escape, 2)
+            put_json(L, i, escape, 2)
         else:
             snprintf(escape, sizeof(escape), b"\\u%04x", <int>letter)
-            put(L, i, escape, 6)
-    put(L, i, text + clean, size - clean)
-    put(L, i, b'"', 1)
+            put_json(L, i, escape, 6)
+    put_json(L, i, text + clean, size - clean)
+    put_json(L, i, b'"', 1)
 
 
-cdef void put_number(State* L, Interpreter* i, int at) noexcept nogil:
+cdef void put_json_number(State* L, Interpreter* i, int at) noexcept nogil:
     cdef double value = lua.tonumber(L, at)
     cdef char text[64]
     if isinf(value) or isnan(value):
         if i.json_invalid == 0:
-            refuse(L, b"number", b"must not be NaN or Inf")
+            refuse_to_serialise(L, b"number", b"must not be NaN or Inf")
         if i.json_invalid == 2:
-            put(L, i, b"null", 4)
+            put_json(L, i, b"null", 4)
             return
         snprintf(text, sizeof(text), b"%s", b"nan" if isnan(value) else b"inf" if value > 0 else b"-inf")
     elif -1e14 < value < 1e14 and <double><int64_t>value == value and i.json_precision == DEFAULT_PRECISION and value != 0:
-        put(L, i, text, encode_integer(<int64_t>value, text))       # the same text, but faster
+        put_json(L, i, text, encode_integer(<int64_t>value, text))       # the same text, but faster
         return
     else:
         snprintf(text, sizeof(text), b"%.*g", i.json_precision, value)
-    put(L, i, text, strlen(text))
+    put_json(L, i, text, strlen(text))
 
 
 cdef int array_length(State* L, Interpreter* i) noexcept nogil:
@@ -119,62 +119,62 @@ cdef int array_length(State* L, Interpreter* i) noexcept nogil:
         pop(L, 1)
     if i.json_sparse_ratio > 0 and most > <double>count * i.json_sparse_ratio and most > i.json_sparse_safe:
         if not i.json_sparse_convert:
-            refuse(L, b"table", b"excessively sparse array")
+            refuse_to_serialise(L, b"table", b"excessively sparse array")
         return -1
     return <int>most
 
 
 cdef void put_array(State* L, Interpreter* i, int depth, int count) noexcept nogil:
     cdef int at
-    put(L, i, b"[", 1)
+    put_json(L, i, b"[", 1)
     for at in range(count):
         if at:
-            put(L, i, b",", 1)
+            put_json(L, i, b",", 1)
         lua.rawgeti(L, -1, at + 1)
-        put_value(L, i, depth)
+        put_json_value(L, i, depth)
         pop(L, 1)
-    put(L, i, b"]", 1)
+    put_json(L, i, b"]", 1)
 
 
 cdef void put_object(State* L, Interpreter* i, int depth) noexcept nogil:
     cdef bint first = True
     cdef int type
-    put(L, i, b"{", 1)
+    put_json(L, i, b"{", 1)
     lua.pushnil(L)
     while lua.next(L, -2):
         if not first:
-            put(L, i, b",", 1)
+            put_json(L, i, b",", 1)
         first = False
         type = lua.type(L, -2)
         if type == LUA_NUMBER:
-            put(L, i, b'"', 1)
-            put_number(L, i, -2)
-            put(L, i, b'":', 2)
+            put_json(L, i, b'"', 1)
+            put_json_number(L, i, -2)
+            put_json(L, i, b'":', 2)
         elif type == LUA_STRING:
             lua.pushvalue(L, -2)
             put_string(L, i)
             pop(L, 1)
-            put(L, i, b":", 1)
+            put_json(L, i, b":", 1)
         else:
-            refuse(L, type_name(type), b"table key must be a number or string")
-        put_value(L, i, depth)
+            refuse_to_serialise(L, type_name(type), b"table key must be a number or string")
+        put_json_value(L, i, depth)
         pop(L, 1)
-    put(L, i, b"}", 1)
+    put_json(L, i, b"}", 1)
 
 
-cdef void put_value(State* L, Interpreter* i, int depth) noexcept nogil:
+cdef void put_json_value(State* L, Interpreter* i, int depth) noexcept nogil:
     """Encode the value on top of the stack, without popping it."""
     cdef int type = lua.type(L, -1), count
     look_up(L, i, 1)
     if type == LUA_STRING:
         put_string(L, i)
     elif type == LUA_NUMBER:
-        put_number(L, i, -1)
+        put_json_number(L, i, -1)
     elif type == LUA_BOOLEAN:
         if lua.toboolean(L, -1):
-            put(L, i, b"true", 4)
+            put_json(L, i, b"true", 4)
         else:
-            put(L, i, b"false", 5)
+            put_json(L, i, b"false", 5)
     elif type == LUA_TABLE:
         depth += 1
         if depth > i.json_depth or not lua.checkstack(L, 4):
@@ -185,9 +185,9 @@ cdef void put_value(State* L, Interpreter* i, int depth) noexcept nogil:
         else:
             put_object(L, i, depth)
     elif type == LUA_NIL or (type == LUA_POINTER and lua.topointer(L, -1) == NULL):
-        put(L, i, b"null", 4)
+        put_json(L, i, b"null", 4)
     else:
-        refuse(L, type_name(type), b"type not supported")
+        refuse_to_serialise(L, type_name(type), b"type not supported")
 
 
 cdef int encode(State* L) noexcept nogil:
@@ -195,7 +195,7 @@ cdef int encode(State* L) noexcept nogil:
     if lua.gettop(L) != 1:
         return lua.argument_error(L, 1, b"expected 1 argument")
     i.text.clear()
-    put_value(L, i, 0)
+    put_json_value(L, i, 0)
     lua.pushlstring(L, i.text.data, i.text.size)
     if i.text.capacity > 1 << 20:
         i.text.release()
@@ -204,7 +204,7 @@ cdef int encode(State* L) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------ reading
 
-cdef enum Token:
+cdef enum JsonToken:
     TOKEN_OBJECT, TOKEN_OBJECT_END, TOKEN_ARRAY, TOKEN_ARRAY_END, TOKEN_STRING, TOKEN_NUMBER, TOKEN_BOOLEAN, TOKEN_NULL
     TOKEN_COLON, TOKEN_COMMA, TOKEN_END, TOKEN_ERROR
 
@@ -218,7 +218,7 @@ cdef struct Parse:
     const char* begin
     const char* at
     const char* end             # points at a zero byte
-    Token token
+    JsonToken token
     const char* token_at
     const char* wrong           # the error message, if the token is TOKEN_ERROR
     double number
@@ -448,7 +448,7 @@ cdef void push_object(State* L, Parse* p) noexcept nogil:
         if p.token != TOKEN_COLON:
             unexpected(L, p, b"colon")
         read_token(p)
-        push_value(L, p)
+        push_json_value(L, p)
         lua.rawset(L, -3)
         read_token(p)
         if p.token == TOKEN_OBJECT_END:
@@ -467,7 +467,7 @@ cdef void push_array(State* L, Parse* p) noexcept nogil:
     lua.createtable(L, 0, 0)
     read_token(p)
     while p.token != TOKEN_ARRAY_END:
-        push_value(L, p)
+        push_json_value(L, p)
         count += 1
         lua.rawseti(L, -2, count)
         read_token(p)
@@ -481,7 +481,7 @@ cdef void push_array(State* L, Parse* p) noexcept nogil:
     p.depth -= 1
 
 
-cdef void push_value(State* L, Parse* p) noexcept nogil:
+cdef void push_json_value(State* L, Parse* p) noexcept nogil:
     """Push the value of the token that was read."""
     if p.token == TOKEN_STRING:
         lua.pushlstring(L, p.interpreter.text.data, p.interpreter.text.size)
@@ -517,7 +517,7 @@ cdef int decode(State* L) noexcept nogil:
     if not p.interpreter.text.reserve(size + 8):        # a decoded string is never longer than its source
         return lua.raise_(L, b"not enough memory")
     read_token(&p)
-    push_value(L, &p)
+    push_json_value(L, &p)
     read_token(&p)
     if p.token != TOKEN_END:
         unexpected(L, &p, b"the end")
@@ -532,7 +532,7 @@ cdef bint given(State* L, int at) noexcept nogil:
     return lua.gettop(L) >= at and lua.type(L, at) != LUA_NIL
 
 
-cdef int32_t take_number(State* L, int at, int32_t least, int32_t most, int32_t now) noexcept nogil:
+cdef int32_t take_json_setting(State* L, int at, int32_t least, int32_t most, int32_t now) noexcept nogil:
     cdef double value
     cdef char text[96]
     if not given(L, at):
@@ -556,21 +556,21 @@ cdef bint take_flag(State* L, int at, bint now) noexcept nogil:
 
 cdef int encode_max_depth(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
-    i.json_depth = take_number(L, 1, 1, DEFAULT_DEPTH, i.json_depth)
+    i.json_depth = take_json_setting(L, 1, 1, DEFAULT_DEPTH, i.json_depth)
     lua.pushnumber(L, i.json_depth)
     return 1
 
 
 cdef int decode_max_depth(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
-    i.json_decode_depth = take_number(L, 1, 1, DEFAULT_DEPTH, i.json_decode_depth)
+    i.json_decode_depth = take_json_setting(L, 1, 1, DEFAULT_DEPTH, i.json_decode_depth)
     lua.pushnumber(L, i.json_decode_depth)
     return 1
 
 
 cdef int encode_number_precision(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
-    i.json_precision = take_number(L, 1, 1, DEFAULT_PRECISION, i.json_precision)
+    i.json_precision = take_json_setting(L, 1, 1, DEFAULT_PRECISION, i.json_precision)
     lua.pushnumber(L, i.json_precision)
     return 1
 
@@ -578,8 +578,8 @@ cdef int encode_number_precision(State* L) noexcept nogil:
 cdef int encode_sparse_array(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
     i.json_sparse_convert = take_flag(L, 1, i.json_sparse_convert)
-    i.json_sparse_ratio = take_number(L, 2, 0, MAX_SETTING, i.json_sparse_ratio)
-    i.json_sparse_safe = take_number(L, 3, 0, MAX_SETTING, i.json_sparse_safe)
+    i.json_sparse_ratio = take_json_setting(L, 2, 0, MAX_SETTING, i.json_sparse_ratio)
+    i.json_sparse_safe = take_json_setting(L, 3, 0, MAX_SETTING, i.json_sparse_safe)
     lua.pushboolean(L, i.json_sparse_convert)
     lua.pushnumber(L, i.json_sparse_ratio)
     lua.pushnumber(L, i.json_sparse_safe)

@@ -13,15 +13,15 @@ from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
 from tenure._redis.scripting.lua_limits cimport look_up
 
 cdef enum:
-    MAX_BYTES = 64 << 20
+    MAX_PACKED_BYTES = 64 << 20
     MAX_NESTING = 16
-    MAX_DEPTH = 1000           # maximum nesting when unpacking
+    MAX_UNPACK_DEPTH = 1000           # maximum nesting when unpacking
 
 
 # ------------------------------------------------------------------------------------------------------------ writing
 
-cdef void put(State* L, Interpreter* i, const void* bytes, size_t size) noexcept nogil:
-    if i.text.size + size > MAX_BYTES or not i.text.append(bytes, size):
+cdef void put_packed(State* L, Interpreter* i, const void* bytes, size_t size) noexcept nogil:
+    if i.text.size + size > MAX_PACKED_BYTES or not i.text.append(bytes, size):
         lua.raise_(L, b"not enough memory")
 
 
@@ -32,7 +32,7 @@ cdef void put_head(State* L, Interpreter* i, uint8_t sign, uint64_t number, int 
     head[0] = sign
     for at in range(bytes):
         head[1 + at] = <uint8_t>(number >> 8 * (bytes - 1 - at))
-    put(L, i, head, 1 + bytes)
+    put_packed(L, i, head, 1 + bytes)
 
 
 cdef void put_integer(State* L, Interpreter* i, int64_t value) noexcept nogil:
@@ -57,7 +57,7 @@ cdef void put_integer(State* L, Interpreter* i, int64_t value) noexcept nogil:
         put_head(L, i, 0xD3, <uint64_t>value, 8)
 
 
-cdef void put_number(State* L, Interpreter* i, double value) noexcept nogil:
+cdef void put_packed_number(State* L, Interpreter* i, double value) noexcept nogil:
     cdef float short_ = <float>value
     cdef uint32_t half
     cdef uint64_t full
@@ -103,17 +103,17 @@ cdef void put_table(State* L, Interpreter* i, int level) noexcept nogil:
         put_count(L, i, 0x90, 16, 0xDC, count)
         for at in range(count):
             lua.rawgeti(L, -1, <int>(at + 1))
-            put_value(L, i, level + 1)
+            put_packed_value(L, i, level + 1)
         return
     put_count(L, i, 0x80, 16, 0xDE, count)
     lua.pushnil(L)
     while lua.next(L, -2):
         lua.pushvalue(L, -2)
-        put_value(L, i, level + 1)
-        put_value(L, i, level + 1)
+        put_packed_value(L, i, level + 1)
+        put_packed_value(L, i, level + 1)
 
 
-cdef void put_value(State* L, Interpreter* i, int level) noexcept nogil:
+cdef void put_packed_value(State* L, Interpreter* i, int level) noexcept nogil:
     """Write the value on top, and pop it."""
     cdef int type = lua.type(L, -1)
     cdef const char* text
@@ -125,11 +125,11 @@ cdef void put_value(State* L, Interpreter* i, int level) noexcept nogil:
             put_head(L, i, 0xD9, size, 1)
         else:
             put_count(L, i, 0xA0, 32, 0xDA, size)
-        put(L, i, text, size)
+        put_packed(L, i, text, size)
     elif type == LUA_BOOLEAN:
         put_head(L, i, 0xC3 if lua.toboolean(L, -1) else 0xC2, 0, 0)
     elif type == LUA_NUMBER:
-        put_number(L, i, lua.tonumber(L, -1))
+        put_packed_number(L, i, lua.tonumber(L, -1))
     elif type == LUA_TABLE and level < MAX_NESTING:
         put_table(L, i, level)
     else:
@@ -137,7 +137,7 @@ cdef void put_value(State* L, Interpreter* i, int level) noexcept nogil:
     pop(L, 1)
 
 
-cdef int pack(State* L) noexcept nogil:
+cdef int msgpack_pack(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
     cdef int count = lua.gettop(L), at
     if count == 0:
@@ -145,7 +145,7 @@ cdef int pack(State* L) noexcept nogil:
     i.text.clear()
     for at in range(count):
         lua.pushvalue(L, at + 1)
-        put_value(L, i, 0)
+        put_packed_value(L, i, 0)
     lua.pushlstring(L, i.text.data, i.text.size)
     if i.text.capacity > 1 << 20:
         i.text.release()
@@ -160,7 +160,7 @@ cdef struct Packed:
     int depth
 
 
-cdef const uint8_t* take(State* L, Packed* p, uint64_t size) noexcept nogil:
+cdef const uint8_t* take_packed(State* L, Packed* p, uint64_t size) noexcept nogil:
     cdef const uint8_t* found = p.at
     if size > <uint64_t>(p.end - p.at):
         lua.raise_(L, b"Missing bytes in input.")
@@ -168,8 +168,8 @@ cdef const uint8_t* take(State* L, Packed* p, uint64_t size) noexcept nogil:
     return found
 
 
-cdef uint64_t take_number(State* L, Packed* p, int bytes) noexcept nogil:
-    cdef const uint8_t* found = take(L, p, bytes)
+cdef uint64_t take_packed_number(State* L, Packed* p, int bytes) noexcept nogil:
+    cdef const uint8_t* found = take_packed(L, p, bytes)
     cdef uint64_t number = 0
     cdef int at
     for at in range(bytes):
@@ -178,17 +178,17 @@ cdef uint64_t take_number(State* L, Packed* p, int bytes) noexcept nogil:
 
 
 cdef void push_string(State* L, Packed* p, uint64_t size) noexcept nogil:
-    lua.pushlstring(L, <const char*>take(L, p, size), size)
+    lua.pushlstring(L, <const char*>take_packed(L, p, size), size)
 
 
 cdef void push_table(State* L, Packed* p, uint64_t count, bint pairs) noexcept nogil:
     cdef uint64_t at
     p.depth += 1
-    if p.depth > MAX_DEPTH or not lua.checkstack(L, 4):
+    if p.depth > MAX_UNPACK_DEPTH or not lua.checkstack(L, 4):
         lua.raise_(L, b"too many nested tables in input")
     lua.createtable(L, 0, 0)
     for at in range(count):
-        push_value(L, p)
+        push_packed_value(L, p)
         if not pairs:
             lua.rawseti(L, -2, <int>(at + 1))
             continue
@@ -196,13 +196,13 @@ cdef void push_table(State* L, Packed* p, uint64_t count, bint pairs) noexcept n
             lua.raise_(L, b"table index is nil")
         if lua.type(L, -1) == LUA_NUMBER and isnan(lua.tonumber(L, -1)):
             lua.raise_(L, b"table index is NaN")
-        push_value(L, p)
+        push_packed_value(L, p)
         lua.rawset(L, -3)
     p.depth -= 1
 
 
 cdef void push_float(State* L, Packed* p, int bytes) noexcept nogil:
-    cdef uint64_t full = take_number(L, p, bytes)
+    cdef uint64_t full = take_packed_number(L, p, bytes)
     cdef uint32_t half = <uint32_t>full
     cdef float short_
     cdef double value
@@ -220,8 +220,8 @@ cdef extern from "<cmath>" nogil:
     const double NAN
 
 
-cdef void push_value(State* L, Packed* p) noexcept nogil:
-    cdef uint8_t sign = take(L, p, 1)[0]
+cdef void push_packed_value(State* L, Packed* p) noexcept nogil:
+    cdef uint8_t sign = take_packed(L, p, 1)[0]
     if not lua.checkstack(L, 1):
         lua.raise_(L, b"stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)")
     if sign < 0x80:
@@ -242,21 +242,21 @@ cdef void push_value(State* L, Packed* p) noexcept nogil:
         push_float(L, p, 4 if sign == 0xCA else 8)
     elif 0xCC <= sign <= 0xCF:
         # 64-bit integers are signed in Lua 5.1.
-        lua.pushnumber(L, <double><int64_t>take_number(L, p, 1 << (sign - 0xCC)))
+        lua.pushnumber(L, <double><int64_t>take_packed_number(L, p, 1 << (sign - 0xCC)))
     elif sign == 0xD0:
-        lua.pushnumber(L, <int8_t>take_number(L, p, 1))
+        lua.pushnumber(L, <int8_t>take_packed_number(L, p, 1))
     elif sign == 0xD1:
-        lua.pushnumber(L, <int16_t>take_number(L, p, 2))
+        lua.pushnumber(L, <int16_t>take_packed_number(L, p, 2))
     elif sign == 0xD2:
-        lua.pushnumber(L, <int32_t>take_number(L, p, 4))
+        lua.pushnumber(L, <int32_t>take_packed_number(L, p, 4))
     elif sign == 0xD3:
-        lua.pushnumber(L, <double><int64_t>take_number(L, p, 8))
+        lua.pushnumber(L, <double><int64_t>take_packed_number(L, p, 8))
     elif 0xD9 <= sign <= 0xDB:
-        push_string(L, p, take_number(L, p, 1 << (sign - 0xD9)))
+        push_string(L, p, take_packed_number(L, p, 1 << (sign - 0xD9)))
     elif sign == 0xDC or sign == 0xDD:
-        push_table(L, p, take_number(L, p, 2 if sign == 0xDC else 4), False)
+        push_table(L, p, take_packed_number(L, p, 2 if sign == 0xDC else 4), False)
     elif sign == 0xDE or sign == 0xDF:
-        push_table(L, p, take_number(L, p, 2 if sign == 0xDE else 4), True)
+        push_table(L, p, take_packed_number(L, p, 2 if sign == 0xDE else 4), True)
     else:
         lua.raise_(L, b"Bad data format in input.")
 
@@ -282,7 +282,7 @@ cdef int unpack_some(State* L, int limit, int offset, bint everything) noexcept 
     p.end = <const uint8_t*>bytes + size
     p.depth = 0
     while p.at < p.end and (everything or count < limit):
-        push_value(L, &p)
+        push_packed_value(L, &p)
         count += 1
     if everything:
         return count
@@ -291,7 +291,7 @@ cdef int unpack_some(State* L, int limit, int offset, bint everything) noexcept 
     return count + 1
 
 
-cdef int number_at(State* L, int at, int otherwise) noexcept nogil:
+cdef int optional_integer_at(State* L, int at, int otherwise) noexcept nogil:
     cdef double value
     if lua.gettop(L) < at or lua.type(L, at) == LUA_NIL:
         return otherwise
@@ -301,16 +301,16 @@ cdef int number_at(State* L, int at, int otherwise) noexcept nogil:
     return <int>max(-2147483647.0, min(value, 2147483647.0))
 
 
-cdef int unpack(State* L) noexcept nogil:
+cdef int msgpack_unpack(State* L) noexcept nogil:
     return unpack_some(L, 0, 0, True)
 
 
 cdef int unpack_one(State* L) noexcept nogil:
-    return unpack_some(L, 1, number_at(L, 2, 0), False)
+    return unpack_some(L, 1, optional_integer_at(L, 2, 0), False)
 
 
 cdef int unpack_limit(State* L) noexcept nogil:
-    cdef int limit = number_at(L, 2, 0), offset = number_at(L, 3, 0)
+    cdef int limit = optional_integer_at(L, 2, 0), offset = optional_integer_at(L, 3, 0)
     return unpack_some(L, limit, offset, limit == 0 and offset == 0)
 
 
@@ -321,8 +321,8 @@ cdef void put_function(State* L, const char* name, Function function) noexcept n
 
 cdef void push_msgpack(State* L) noexcept nogil:
     lua.createtable(L, 0, 8)
-    put_function(L, b"pack", pack)
-    put_function(L, b"unpack", unpack)
+    put_function(L, b"pack", msgpack_pack)
+    put_function(L, b"unpack", msgpack_unpack)
     put_function(L, b"unpack_one", unpack_one)
     put_function(L, b"unpack_limit", unpack_limit)
     lua.pushstring(L, b"cmsgpack")

@@ -34,8 +34,8 @@ cdef extern from "<string.h>" nogil:
 
 cdef enum:
     MAX_CAPTURES = 32
-    MAX_DEPTH = 200            # of the matcher's recursion
-    MAX_BYTES = 64 << 20       # maximum size of gsub's result
+    MAX_MATCH_DEPTH = 200            # of the matcher's recursion
+    MAX_GSUB_BYTES = 64 << 20       # maximum size of gsub's result
     OPEN = -1                   # special values of `Capture.size`
     POSITION_CAPTURE = -2
 
@@ -236,7 +236,7 @@ cdef bint is_frontier(Match* m, const char* s, const char* p, const char* behind
 cdef const char* match_rest(Match* m, const char* s, const char* p) noexcept nogil:
     """Match the pattern from `p` against the text from `s`. Returns the end of the match, or null."""
     cdef const char* found
-    if m.depth == MAX_DEPTH:
+    if m.depth == MAX_MATCH_DEPTH:
         lua.raise_(m.state, b"pattern too complex")
     m.depth += 1
     found = match_here(m, s, p)
@@ -335,14 +335,14 @@ cdef void begin_match(
     m.depth = m.count = 0
 
 
-cdef const char* string_at(State* L, int at, size_t* size) noexcept nogil:
+cdef const char* string_argument(State* L, int at, size_t* size) noexcept nogil:
     cdef int type = lua.type(L, at)
     if type != LUA_STRING and type != LUA_NUMBER:
         lua.type_error(L, at, b"string")
     return lua.tolstring(L, at, size)
 
 
-cdef double number_at(State* L, int at, double otherwise) noexcept nogil:
+cdef double optional_number_at(State* L, int at, double otherwise) noexcept nogil:
     if lua.gettop(L) < at or lua.type(L, at) == LUA_NIL:
         return otherwise
     if lua.type(L, at) != LUA_NUMBER and lua.type(L, at) != LUA_STRING:
@@ -366,11 +366,11 @@ cdef const char* find_plain(const char* text, size_t size, const char* word, siz
 
 cdef int search(State* L, bint finds) noexcept nogil:
     cdef size_t size, pattern_size
-    cdef const char* text = string_at(L, 1, &size)
-    cdef const char* p = string_at(L, 2, &pattern_size)
+    cdef const char* text = string_argument(L, 1, &size)
+    cdef const char* p = string_argument(L, 2, &pattern_size)
     cdef const char* s
     cdef const char* e
-    cdef double first = number_at(L, 3, 1)
+    cdef double first = optional_number_at(L, 3, 1)
     cdef bint anchored
     cdef Match m
     if first < 0:
@@ -432,8 +432,8 @@ cdef int next_match(State* L) noexcept nogil:
 
 
 cdef int gmatch(State* L) noexcept nogil:
-    string_at(L, 1, NULL)
-    string_at(L, 2, NULL)
+    string_argument(L, 1, NULL)
+    string_argument(L, 2, NULL)
     lua.settop(L, 2)
     lua.pushnumber(L, 0)
     lua.pushcclosure(L, next_match, 3)
@@ -442,9 +442,9 @@ cdef int gmatch(State* L) noexcept nogil:
 
 # ----------------------------------------------------------------------------------------------------------------- gsub
 
-cdef void put(Match* m, const char* bytes, size_t size) noexcept nogil:
+cdef void put_substituted(Match* m, const char* bytes, size_t size) noexcept nogil:
     """Append to gsub's result, which is kept in parts: see `keep_part`."""
-    if m.interpreter.text.size + size > MAX_BYTES or not m.interpreter.text.append(bytes, size):
+    if m.interpreter.text.size + size > MAX_GSUB_BYTES or not m.interpreter.text.append(bytes, size):
         lua.raise_(m.state, b"not enough memory")
 
 
@@ -455,17 +455,17 @@ cdef void put_replaced(Match* m, const char* s, const char* e) noexcept nogil:
     cdef const char* bytes
     while i < size:
         if text[i] != c"%":
-            put(m, text + i, 1)
+            put_substituted(m, text + i, 1)
         else:
             i += 1
             if i == size or not c"0" <= text[i] <= c"9":
-                put(m, text + i, 1)     # a trailing `%` copies the terminating zero
+                put_substituted(m, text + i, 1)     # a trailing `%` copies the terminating zero
             elif text[i] == c"0":
-                put(m, s, e - s)
+                put_substituted(m, s, e - s)
             else:
                 push_capture(m, text[i] - c"1", s, e)
                 bytes = lua.tolstring(m.state, -1, &part)
-                put(m, bytes, part)
+                put_substituted(m, bytes, part)
                 pop(m.state, 1)
         i += 1
 
@@ -489,13 +489,13 @@ cdef bint push_asked(Match* m, int type, const char* s, const char* e) noexcept 
 
 cdef int substitute(State* L) noexcept nogil:
     cdef size_t size, pattern_size, part
-    cdef const char* text = string_at(L, 1, &size)
-    cdef const char* p = string_at(L, 2, &pattern_size)
+    cdef const char* text = string_argument(L, 1, &size)
+    cdef const char* p = string_argument(L, 2, &pattern_size)
     cdef const char* s = text
     cdef const char* e
     cdef const char* bytes
     cdef int type = lua.type(L, 3), parts = 0
-    cdef double most = number_at(L, 4, <double>size + 1)
+    cdef double most = optional_number_at(L, 4, <double>size + 1)
     cdef int64_t count = 0
     cdef bint anchored
     cdef Match m
@@ -520,21 +520,21 @@ cdef int substitute(State* L) noexcept nogil:
                 if push_asked(&m, type, s, e):
                     bytes = lua.tolstring(L, -1, &part)
                     m.interpreter.text.clear()
-                    put(&m, bytes, part)
+                    put_substituted(&m, bytes, part)
                     pop(L, 1)
                 else:
                     m.interpreter.text.clear()
-                    put(&m, s, e - s)
+                    put_substituted(&m, s, e - s)
         if e != NULL and e > s:
             s = e
         elif s < m.end:
-            put(&m, s, 1)
+            put_substituted(&m, s, 1)
             s += 1
         else:
             break
         if anchored:
             break
-    put(&m, s, m.end - s)
+    put_substituted(&m, s, m.end - s)
     if parts == 0:
         lua.pushlstring(L, m.interpreter.text.data, m.interpreter.text.size)
     else:
@@ -560,7 +560,7 @@ cdef void join_parts(Match* m, int parts) noexcept nogil:
     for i in range(parts):
         lua.rawgeti(m.state, 4, i + 1)
         bytes = lua.tolstring(m.state, -1, &size)
-        put(m, bytes, size)
+        put_substituted(m, bytes, size)
         pop(m.state, 1)
     lua.pushlstring(m.state, m.interpreter.text.data, m.interpreter.text.size)
 

@@ -15,7 +15,7 @@ from tenure._redis.scripting.lua_interpreter cimport interpreter_of
 from tenure._redis.scripting.lua_limits cimport look_up
 
 cdef enum:
-    MAX_DEPTH = 1000           # of nested arrays; Redis allows about 8000, which few clients can read
+    MAX_REPLY_DEPTH = 1000           # of nested arrays; Redis allows about 8000, which few clients can read
     NAME_ERR = 1                # upvalues
     NAME_OK = 2
     NAME_DOUBLE = 3
@@ -349,7 +349,7 @@ cdef void reply_value(State* L, Call* c, int protocol, int depth) noexcept nogil
             reply_nil(c)
     elif type != LUA_TABLE:
         reply_nil(c)
-    elif depth >= MAX_DEPTH or not lua.checkstack(L, 4):
+    elif depth >= MAX_REPLY_DEPTH or not lua.checkstack(L, 4):
         c.lost = c.lost or not emit_error(c.reply, b"ERR reached lua stack limit", 27)
     else:
         look_up(L, interpreter_of(L), 1)        # a table may be returned any number of times, even inside itself

@@ -15,7 +15,7 @@ cdef enum:
     MAX_NAMES = 8
     MAX_LEVELS = 200           # maximum nesting of blocks and brackets, as in Lua itself
 
-cdef struct Token:
+cdef struct ScriptToken:
     # A token; empty at the end of the text. A string literal is one token.
     const char* at
     size_t size
@@ -72,8 +72,8 @@ cdef const char* behind_space(const char* at, const char* end) noexcept nogil:
     return at
 
 
-cdef Token token_at(const char* at, const char* end) noexcept nogil:
-    cdef Token t
+cdef ScriptToken token_at(const char* at, const char* end) noexcept nogil:
+    cdef ScriptToken t
     cdef const char* behind
     t.at = at = behind_space(at, end)
     t.size = 0
@@ -93,24 +93,24 @@ cdef Token token_at(const char* at, const char* end) noexcept nogil:
     return t
 
 
-cdef inline Token token_behind(Token t, const char* end) noexcept nogil:
+cdef inline ScriptToken token_behind(ScriptToken t, const char* end) noexcept nogil:
     return token_at(t.at + t.size, end)
 
 
-cdef inline bint is_(Token t, const char* word) noexcept nogil:
+cdef inline bint is_(ScriptToken t, const char* word) noexcept nogil:
     return t.size == strlen(word) and memcmp(t.at, word, t.size) == 0
 
 
-cdef inline bint same(Token a, Token b) noexcept nogil:
+cdef inline bint same(ScriptToken a, ScriptToken b) noexcept nogil:
     return a.size == b.size and memcmp(a.at, b.at, a.size) == 0
 
 
-cdef uint32_t find_names(const char* at, const char* end, Token* names) noexcept nogil:
+cdef uint32_t find_names(const char* at, const char* end, ScriptToken* names) noexcept nogil:
     """Find the aliases declared as `local name = redis.call` (or `pcall`), and return their number.
 
     An alias that is used for anything but a call gets the size 0.
     """
-    cdef Token t = token_at(at, end), name, next_
+    cdef ScriptToken t = token_at(at, end), name, next_
     cdef uint32_t count = 0, i
     while t.size:
         if is_(t, b"local") and count < MAX_NAMES:
@@ -134,9 +134,9 @@ cdef uint32_t find_names(const char* at, const char* end, Token* names) noexcept
     return count
 
 
-cdef bint returns_one(Token name, const char* end, const Token* names, uint32_t count) noexcept nogil:
+cdef bint returns_one(ScriptToken name, const char* end, const ScriptToken* names, uint32_t count) noexcept nogil:
     """Whether `name` starts a call of a function that is known to return one value."""
-    cdef Token next_ = token_behind(name, end)
+    cdef ScriptToken next_ = token_behind(name, end)
     cdef uint32_t i
     if is_(name, b"redis") or is_(name, b"cjson"):
         return is_(next_, b".") and is_(token_behind(token_behind(next_, end), end), b"(")
@@ -150,11 +150,11 @@ cdef bint returns_one(Token name, const char* end, const Token* names, uint32_t 
     return False
 
 
-cdef bint ends_statement(Token t) noexcept nogil:
+cdef bint ends_statement(ScriptToken t) noexcept nogil:
     return t.size == 0 or is_(t, b"end") or is_(t, b"else") or is_(t, b"elseif") or is_(t, b"until") or is_(t, b";")
 
 
-cdef int step_of(Token t, bint* is_function) noexcept nogil:
+cdef int step_of(ScriptToken t, bint* is_function) noexcept nogil:
     """Return 1 if the token opens a block or bracket, -1 if it closes one, and otherwise 0."""
     is_function[0] = is_(t, b"function")
     if is_function[0] or is_(t, b"(") or is_(t, b"{") or is_(t, b"[") or is_(t, b"do") or is_(t, b"if") or is_(t, b"repeat"):
@@ -164,14 +164,14 @@ cdef int step_of(Token t, bint* is_function) noexcept nogil:
 
 cdef uint32_t mark(const char* begin, const char* end, char* marks) noexcept nogil:
     """Mark the bytes before which a parenthesis goes. Returns the number of pairs."""
-    cdef Token names[MAX_NAMES]
+    cdef ScriptToken names[MAX_NAMES]
     cdef Return returns[MAX_LEVELS]            # the return statements that are still open
     cdef bint functions[MAX_LEVELS]            # which levels are functions
     cdef uint32_t count = find_names(begin, end, names), open_ = 0, pairs = 0, level = 0, inside = 0
     cdef const char* behind = begin             # the end of the last token
     cdef bint is_function
     cdef int step
-    cdef Token t = token_at(begin, end), next_
+    cdef ScriptToken t = token_at(begin, end), next_
     while True:
         if open_ and returns[open_ - 1].level == level:
             if ends_statement(t):

@@ -53,7 +53,7 @@ cdef extern from *:
     Spare* spare_ones() noexcept nogil
 
 cdef enum:
-    MAX_BYTES = 256 << 20      # memory limit of one Lua state
+    MAX_STATE_BYTES = 256 << 20      # memory limit of one Lua state
     KEPT_BYTES = 16 << 20       # a larger state is not reused
     KEPT_SPARE = 4
     SLOT_BYTES = 8              # size of one element of a Lua table
@@ -176,7 +176,7 @@ return globals, names, library_globals, function() return finish(xpcall(begin())
 cdef void* allocate(void* self, void* block, size_t old_bytes, size_t new_bytes) noexcept nogil:
     cdef Interpreter* i = <Interpreter*>self
     cdef void* found
-    if new_bytes > old_bytes and i.used_bytes + (new_bytes - old_bytes) > MAX_BYTES:
+    if new_bytes > old_bytes and i.used_bytes + (new_bytes - old_bytes) > MAX_STATE_BYTES:
         return NULL
     found = i.allocate(i.allocate_data, block, old_bytes, new_bytes)
     if found != NULL or new_bytes == 0:
@@ -188,7 +188,7 @@ cdef void* allocate(void* self, void* block, size_t old_bytes, size_t new_bytes)
 
 # ------------------------------------------------------------------------------------------------- the host's functions
 
-cdef int refuse(State* L) noexcept nogil:
+cdef int refuse_table_write(State* L) noexcept nogil:
     return lua.raise_(L, b"Attempt to modify a readonly table")
 
 
@@ -197,7 +197,7 @@ cdef int refuse_plainly(State* L) noexcept nogil:
     return lua.error(L)
 
 
-cdef int missing(State* L) noexcept nogil:
+cdef int refuse_missing_global(State* L) noexcept nogil:
     cdef const char* name = lua.tolstring(L, 2, NULL)
     if name == NULL:
         name = b"?"
@@ -262,16 +262,16 @@ cdef void put_function(State* L, const char* name, Function function) noexcept n
     lua.setfield(L, -2, name)
 
 
-cdef void open_library(State* L, Function library) noexcept nogil:
+cdef void open_standard_library(State* L, Function library) noexcept nogil:
     lua.pushcclosure(L, library, 0)
     lua.call(L, 0, 0)
 
 
 cdef void push_host(State* L, Interpreter* i) noexcept nogil:
     lua.createtable(L, 0, 16)
-    put_function(L, b"refuse", refuse)
+    put_function(L, b"refuse", refuse_table_write)
     put_function(L, b"refuse_plainly", refuse_plainly)
-    put_function(L, b"missing", missing)
+    put_function(L, b"missing", refuse_missing_global)
     put_function(L, b"no_yield", no_yield)
     put_function(L, b"left", left)
     put_function(L, b"leave", leave_too)
@@ -294,10 +294,10 @@ cdef void push_host(State* L, Interpreter* i) noexcept nogil:
 cdef int open_state(State* L) noexcept nogil:
     """Load the libraries and set up the sandbox. Must run inside a protected call."""
     cdef Interpreter* i = interpreter_of(L)
-    open_library(L, lua.open_base)
-    open_library(L, lua.open_table)
-    open_library(L, lua.open_string)
-    open_library(L, lua.open_math)
+    open_standard_library(L, lua.open_base)
+    open_standard_library(L, lua.open_table)
+    open_standard_library(L, lua.open_string)
+    open_standard_library(L, lua.open_math)
     lua.getfield(L, LUA_GLOBALS, b"string")
     put_patterns(L)
     pop(L, 1)

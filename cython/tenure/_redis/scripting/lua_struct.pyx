@@ -16,7 +16,7 @@ from tenure._redis.scripting.lua cimport LUA_NIL, LUA_NUMBER, LUA_STRING, Functi
 from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
 
 cdef enum:
-    MAX_BYTES = 64 << 20
+    MAX_STRUCT_BYTES = 64 << 20
     MAX_INTEGER = 32           # maximum size of an integer, in bytes
     MAX_COUNT = 1 << 30
     ALIGNMENT = 8
@@ -124,13 +124,13 @@ cdef void reverse(char* bytes, size_t size) noexcept nogil:
 
 cdef char* append_space(State* L, Interpreter* i, size_t size) noexcept nogil:
     """Extend the packed output by `size` bytes, and return them for the caller to fill."""
-    cdef char* added = i.text.extend(size) if i.text.size + size <= MAX_BYTES else NULL
+    cdef char* added = i.text.extend(size) if i.text.size + size <= MAX_STRUCT_BYTES else NULL
     if added == NULL:
         lua.raise_(L, b"not enough memory")
     return added
 
 
-cdef double number_at(State* L, int at) noexcept nogil:
+cdef double number_argument(State* L, int at) noexcept nogil:
     if lua.type(L, at) != LUA_NUMBER and (lua.type(L, at) != LUA_STRING or lua.tonumber(L, at) == 0):
         lua.type_error(L, at, b"number")
     return lua.tonumber(L, at)
@@ -161,7 +161,7 @@ cdef void pack_float(double value, Format* f, char* into) noexcept nogil:
         reverse(into, f.size)
 
 
-cdef int pack(State* L) noexcept nogil:
+cdef int struct_pack(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
     cdef Format f
     cdef int argument = 2
@@ -177,9 +177,9 @@ cdef int pack(State* L) noexcept nogil:
             append_space(L, i, 1)[0] = 0
             continue
         if is_number(f.kind):
-            pack_integer(number_at(L, argument), &f, append_space(L, i, f.size))
+            pack_integer(number_argument(L, argument), &f, append_space(L, i, f.size))
         elif f.kind == c"f" or f.kind == c"d":
-            pack_float(number_at(L, argument), &f, append_space(L, i, f.size))
+            pack_float(number_argument(L, argument), &f, append_space(L, i, f.size))
         else:
             if lua.type(L, argument) != LUA_STRING and lua.type(L, argument) != LUA_NUMBER:
                 lua.argument_error(L, argument, b"string expected")
@@ -229,7 +229,7 @@ cdef extern from "<cmath>" nogil:
     const double NAN
 
 
-cdef int unpack(State* L) noexcept nogil:
+cdef int struct_unpack(State* L) noexcept nogil:
     cdef Format f
     cdef size_t size, at
     cdef const char* bytes
@@ -240,7 +240,7 @@ cdef int unpack(State* L) noexcept nogil:
         return lua.argument_error(L, 2, b"string expected")
     bytes = lua.tolstring(L, 2, &size)
     if lua.gettop(L) > 2 and lua.type(L, 3) != LUA_NIL:
-        begins = number_at(L, 3)
+        begins = number_argument(L, 3)
     if -1 < begins < 1:
         return lua.argument_error(L, 3, b"offset must be 1 or greater")
     if not begins >= 1:
@@ -300,6 +300,6 @@ cdef void put_function(State* L, const char* name, Function function) noexcept n
 
 cdef void push_struct(State* L) noexcept nogil:
     lua.createtable(L, 0, 4)
-    put_function(L, b"pack", pack)
-    put_function(L, b"unpack", unpack)
+    put_function(L, b"pack", struct_pack)
+    put_function(L, b"unpack", struct_unpack)
     put_function(L, b"size", size_)

@@ -56,7 +56,7 @@ cdef int begin_script(State* L) noexcept nogil:
 
 # -------------------------------------------------------------------------------------------------------------- errors
 
-cdef void put(Vec[char]* into, const char* bytes, size_t size) noexcept nogil:
+cdef void put_error_text(Vec[char]* into, const char* bytes, size_t size) noexcept nogil:
     """Append to an error text. If memory runs out, the bytes are left out."""
     into.append(bytes, size)
 
@@ -71,21 +71,21 @@ cdef void put_raised(State* L, Interpreter* i) noexcept nogil:
         lua.rawget(L, -2)
         if lua.type(L, -1) == LUA_STRING or lua.type(L, -1) == LUA_NUMBER:
             text = lua.tolstring(L, -1, &size)
-            put(&i.text, text, size)
+            put_error_text(&i.text, text, size)
         else:
-            put(&i.text, b"ERR a table was raised that has no text in `err`", 48)
+            put_error_text(&i.text, b"ERR a table was raised that has no text in `err`", 48)
         pop(L, 1)
         return
-    put(&i.text, b"ERR ", 4)
+    put_error_text(&i.text, b"ERR ", 4)
     if type == LUA_STRING or type == LUA_NUMBER:
         text = lua.tolstring(L, -1, &size)
-        put(&i.text, text, size)
+        put_error_text(&i.text, text, size)
     elif type == LUA_BOOLEAN:
         text = b"true" if lua.toboolean(L, -1) else b"false"
-        put(&i.text, text, strlen(text))
+        put_error_text(&i.text, text, strlen(text))
     else:
         text = b"nil" if type == LUA_NIL else b"a value that is no text"
-        put(&i.text, text, strlen(text))
+        put_error_text(&i.text, text, strlen(text))
 
 
 cdef void put_location(State* L, Interpreter* i) noexcept nogil:
@@ -93,15 +93,15 @@ cdef void put_location(State* L, Interpreter* i) noexcept nogil:
     cdef DebugInfo debug
     cdef int level = 1
     cdef char line[32]
-    put(&i.text, b" script: ", 9)
-    put(&i.text, i.name.data, i.name.size)
+    put_error_text(&i.text, b" script: ", 9)
+    put_error_text(&i.text, i.name.data, i.name.size)
     while lua.getstack(L, level, &debug):
         lua.getinfo(L, b"Sl", &debug)
         if debug.source[0] == c"@":
-            put(&i.text, b", on ", 5)
-            put(&i.text, debug.source, strlen(debug.source))
+            put_error_text(&i.text, b", on ", 5)
+            put_error_text(&i.text, debug.source, strlen(debug.source))
             snprintf(line, sizeof(line), b":%d.", debug.line)
-            put(&i.text, line, strlen(line))
+            put_error_text(&i.text, line, strlen(line))
             return
         level += 1
 
@@ -129,11 +129,11 @@ cdef int end_script(State* L) noexcept nogil:
         return 0
     if not i.failed:            # Lua calls no error handler when it is out of memory
         i.text.clear()
-        put(&i.text, b"ERR Error running script ", 25)
-        put(&i.text, i.name.data, i.name.size)
-        put(&i.text, b", ", 2)
+        put_error_text(&i.text, b"ERR Error running script ", 25)
+        put_error_text(&i.text, i.name.data, i.name.size)
+        put_error_text(&i.text, b", ", 2)
         text = lua.tolstring(L, 2, &size)
         if text != NULL:
-            put(&i.text, text, size)
+            put_error_text(&i.text, text, size)
     i.call.lost = i.call.lost or not emit_error(i.call.reply, i.text.data, i.text.size)
     return 0

@@ -172,7 +172,7 @@ cdef bint is_full(const Call* c) noexcept nogil:
     return c.store != NULL and store_is_full(c.store)
 
 
-cdef const char* refusal(const Call* c, uint32_t flags, bint read_only) noexcept nogil:
+cdef const char* flags_refusal(const Call* c, uint32_t flags, bint read_only) noexcept nogil:
     """The error for a script whose declared flags forbid running it now, or null."""
     if flags & SCRIPT_NO_CLUSTER and c.share.count:
         return b"ERR Can not run script on cluster, 'no-cluster' flag is set."
@@ -188,7 +188,7 @@ cdef const char* refusal(const Call* c, uint32_t flags, bint read_only) noexcept
 cdef void run_script(
         Call* c, Interpreter* i, uint32_t script, Key function, Key name, uint32_t flags, uint32_t keys_count,
         bint read_only) noexcept nogil:
-    cdef const char* wrong = refusal(c, flags, read_only)
+    cdef const char* wrong = flags_refusal(c, flags, read_only)
     if wrong == NULL and not i.name.assign(name.bytes, name.size):
         wrong = b"ERR no memory for a script"
     if wrong != NULL:

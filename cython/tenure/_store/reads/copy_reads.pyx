@@ -69,7 +69,7 @@ cdef class CopyReader:
         self.freshness = <const Freshness*>space_at(view.base, freshness_offset)
 
 
-cdef int64_t get(
+cdef int64_t get_from_copy(
         const ReadTarget* target, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
 ) noexcept nogil:
     cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # `key` may be null if it is empty
@@ -104,7 +104,7 @@ cdef class CopyCell:
         cdef CopyReader reader = (
             None if view is None or not is_ours(view) else CopyReader(view, self.freshness_offset, self.use))
         cdef ReadTarget target = self.source.own_target()
-        target.get = get
+        target.get = get_from_copy
         target.view = <void*>reader
         with cython.critical_section(self):
             self.source.point_at(<ReadTarget*>NULL if reader is None else &target, reader)

@@ -52,7 +52,7 @@ from tenure._store.reads.spare_references cimport (
 )
 from tenure._store.tree.node cimport Key
 from tenure._store.views.age cimport age_s, at_most_s
-from tenure._store.views.attached cimport Reader, reader_cover
+from tenure._store.views.attached cimport AttachedReader, reader_cover
 from tenure._store.views.mapping cimport is_alive
 from tenure._store.views.reading cimport View, is_ours, reads_key, view_get, view_get_many, view_ttl_ms
 from tenure._store.views.received cimport covers_key
@@ -147,11 +147,11 @@ cdef object hold_copy(CopyCell cell, double max_age):
 
 @cython.final
 cdef class ReaderCell:
-    """Holds the `Reader` through which this process maps the store of a member in another process, or None.
+    """Holds the `AttachedReader` through which this process maps the store of a member in another process, or None.
 
     Any thread may replace the reader: after a new process has taken over the member, or after a fork.
     """
-    cdef Reader current
+    cdef AttachedReader current
     cdef SpareReferences spares     # per-thread references to `current`
     cdef ReadSource source          # exposes `current` to the C interface
     cdef ReadCounts counts
@@ -168,7 +168,7 @@ cdef class ReaderCell:
             with cython.critical_section(self):
                 loan_fill(loan, <PyObject*>self.current)
 
-    cdef inline Reader load(self):
+    cdef inline AttachedReader load(self):
         with cython.critical_section(self):
             return self.current
 
@@ -177,7 +177,7 @@ cdef class ReaderCell:
         return self.load()
 
     @reader.setter
-    def reader(self, Reader reader):
+    def reader(self, AttachedReader reader):
         with cython.critical_section(self):
             point_at_reader(self.source, reader)
             # Swap, so that the local variable keeps the former reader alive, and it is not unmapped under the lock.
@@ -300,7 +300,7 @@ cdef class LeaseReads:
             # If `_move_to` has replaced `view`, the fence may be the new member's, whose lease says nothing about
             # `view`.
             return cover_unless_closed(<ClosableFence>fence) if view is self.view else Cover(-1, 0)
-        return Cover(-1, 0) if view is None else reader_cover(<Reader>view)
+        return Cover(-1, 0) if view is None else reader_cover(<AttachedReader>view)
 
     @cython.final
     cdef inline bint is_open(self, View view) noexcept:
@@ -308,7 +308,7 @@ cdef class LeaseReads:
         if self.fence is not None:
             # relaxed: a read that begins after `close` has returned is already ordered after the store to `closed`
             return view is self.view and is_ours(view) and not self.fence.closed.load(memory_order_relaxed)
-        return view is not None and is_ours(view) and is_alive((<Reader>view).words)
+        return view is not None and is_ours(view) and is_alive((<AttachedReader>view).words)
 
     @cython.final
     cdef inline Cover usable_cover(self, View view, double limit_s) noexcept:

@@ -8,7 +8,7 @@ from libc.stdint cimport int64_t
 
 from tenure._core.read_source cimport ReadSource
 from tenure._store.tree.node cimport Key
-from tenure._store.views.attached cimport Reader
+from tenure._store.views.attached cimport AttachedReader
 
 
 # Copies a key's value from the newest state of a `View` into `buffer`, if it fits. Returns the value's size,
@@ -16,4 +16,4 @@ from tenure._store.views.attached cimport Reader
 cdef int64_t read_newest(void* view, Key key, char* buffer, size_t capacity) noexcept nogil
 # Makes the C handles of `source` read through `reader`, this process's mapping of another process's store. If `reader`
 # is None, they read nothing.
-cdef void point_at_reader(ReadSource source, Reader reader) noexcept
+cdef void point_at_reader(ReadSource source, AttachedReader reader) noexcept

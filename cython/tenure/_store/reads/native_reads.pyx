@@ -35,7 +35,7 @@ cdef extern from "tenure/capi.hpp":
 
 
 cdef bool member_is_alive(const ReadTarget* target) noexcept nogil:
-    return is_alive((<Reader>target.view).words)
+    return is_alive((<AttachedReader>target.view).words)
 
 
 cdef inline bint is_recent(const ReadTarget* target, int64_t max_age_ns) noexcept nogil:
@@ -74,7 +74,7 @@ cdef inline int64_t copy_value(
     return value.size
 
 
-cdef int64_t get(
+cdef int64_t get_from_member(
         const ReadTarget* target, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
 ) noexcept nogil:
     cdef const Shared* shared = (<View>target.view).shared
@@ -103,13 +103,13 @@ cdef int64_t read_newest(void* view, Key key, char* buffer, size_t capacity) noe
     return size
 
 
-cdef void point_at_reader(ReadSource source, Reader reader) noexcept:
+cdef void point_at_reader(ReadSource source, AttachedReader reader) noexcept:
     cdef ReadTarget target
     if reader is None or not is_ours(reader):
         source.point_at(NULL, None)
     else:
         target = ReadTarget(
-            &reader.words.lease, &reader.words.grant, &reader.words.applied, &reader.shared.received, member_is_alive, get,
+            &reader.words.lease, &reader.words.grant, &reader.words.applied, &reader.shared.received, member_is_alive, get_from_member,
             <void*>reader)
         source.point_at(&target, reader)
 
@@ -120,7 +120,7 @@ cdef void point_at_store(ReadSource source, ReadTarget target, object view, Read
     `target` points into a fence. If that fence belongs to another `ReadSource`, pass that one as `owner`, so that it is
     kept alive. If the fence belongs to `source`, pass None.
     """
-    target.get = get
+    target.get = get_from_member
     target.view = <void*>view
     source.point_at(&target, (view, owner))
 

@@ -26,7 +26,7 @@ cdef enum:
     # `collect_for_room` may take one more step per this many bytes of the preceding write, since a large write may need
     # the memory of many small keys.
     BYTES_PER_STEP = 4096
-    EFFECT_BYTES = 48           # the logged size of a removal or an event, without its key and field
+    REMOVAL_BYTES = 48           # the logged size of a removal or an event, without its key and field
     # A removal's log entry may exceed `Head.max_value_size` by at most this many bytes, to fit a long key and field.
     NAME_BYTES = 60 << 10
 
@@ -48,7 +48,7 @@ cdef inline const Item* expired_at(const Store* s, uint32_t keyspace, uint64_t r
 
 
 cdef inline uint64_t events_bytes(const Store* s, Key key) noexcept nogil:
-    return 4 * (<uint64_t>key.size + EFFECT_BYTES) if s.head.event_flags else 0
+    return 4 * (<uint64_t>key.size + REMOVAL_BYTES) if s.head.event_flags else 0
 
 
 cdef inline bint fits_step(const Store* s, uint64_t bytes, uint64_t max_entry_bytes) noexcept nogil:
@@ -61,7 +61,7 @@ cdef Result check_size(const Store* s, Key key, uint64_t field_size, uint64_t ma
     Returns REMOVED if the caller may go ahead. A removal that alone exceeds `max_entry_bytes` is allowed only into an
     empty entry.
     """
-    cdef uint64_t bytes = key.size + field_size + EFFECT_BYTES
+    cdef uint64_t bytes = key.size + field_size + REMOVAL_BYTES
     if bytes > s.head.max_value_size + min(s.head.max_value_size // 2, <uint64_t>NAME_BYTES):
         return IMPOSSIBLE
     return REMOVED if store_entry_bytes(s) == 0 or fits_step(s, bytes + events_bytes(s, key), max_entry_bytes) else POSTPONED
@@ -81,7 +81,7 @@ cdef uint64_t fields_that_fit(const Store* s, Key key, Walk* w, uint64_t limit, 
     cdef Element member
     for count in range(limit):
         walk_element(w, &member)
-        bytes += <uint64_t>member.key.size + EFFECT_BYTES + (0 if s.head.kinds >= EFFECT_LOSE_MORE else key.size)
+        bytes += <uint64_t>member.key.size + REMOVAL_BYTES + (0 if s.head.kinds >= EFFECT_LOSE_MORE else key.size)
         if count and not fits_step(s, bytes, max_entry_bytes):
             return count
         walk_next(w)

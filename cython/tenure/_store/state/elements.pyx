@@ -7,7 +7,7 @@ as a score.
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
-from tenure._store.tree.node cimport BY_FRONT, FORM_BLOB, Blob, Trees, item_key, item_value
+from tenure._store.tree.node cimport BY_FRONT, FORM_BLOB, StoredBlob, Trees, item_key, item_value
 from tenure._store.tree.packed cimport PACKED_HEAD, packed_at, packed_count, packed_digest, packed_find, packed_next
 from tenure._store.tree.tree cimport (
     cursor_back, cursor_first, cursor_item, cursor_last, cursor_next, cursor_seek, cursor_select, key_compare, tree_count,
@@ -18,7 +18,7 @@ from tenure._store.tree.versions cimport blob_of_item
 
 cdef Key value_bytes(const char* base, const Item* item) noexcept nogil:
     cdef Key value
-    cdef Blob* blob
+    cdef StoredBlob* blob
     if item.form == FORM_BLOB:
         blob = blob_of_item(base, item)
         value.bytes = <const char*>(blob + 1)

@@ -39,7 +39,7 @@ cdef enum:
     # `make_room` stops once it has logged this many bytes, since keys may be long. The last removal may exceed the bound.
     MAX_LOGGED_BYTES = 64 << 10
     MAX_MARGIN_BYTES = 256 << 10
-    EFFECT_BYTES = 128          # an upper bound on the logged size of a removal and its events, without the key
+    EVICTION_BYTES = 128          # an upper bound on the logged size of a removal and its events, without the key
 
 cdef struct Sample:
     uint64_t badness
@@ -248,7 +248,7 @@ cdef bint remove_victims(Store* s, const Sample* victims, uint32_t count, uint64
     cdef Key key
     for i in range(count):
         database, key = victims[i].database, item_key(victims[i].item, BY_KEY)
-        if s.entry.size and store_entry_bytes(s) + 3 * <uint64_t>key.size + EFFECT_BYTES > s.head.max_value_size:
+        if s.entry.size and store_entry_bytes(s) + 3 * <uint64_t>key.size + EVICTION_BYTES > s.head.max_value_size:
             return False
         before = all[database].bytes + all[field_ends_of(database)].bytes
         if not put_event(&s.head, NOTIFY_EVICTED, b"evicted", database, key) or not drop_key(&s.head, database, key):

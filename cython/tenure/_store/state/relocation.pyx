@@ -9,7 +9,7 @@ from libc.string cimport memcpy
 
 from tenure._store.state.effects cimport end_of
 from tenure._store.tree.node cimport (
-    BY_FRONT, BY_KEY, FORM_BLOB, FORM_TREES, KEYSPACES, MAX_LEVELS, Blob, Database, Item, Key, Node, Trees, item_at, item_bytes,
+    BY_FRONT, BY_KEY, FORM_BLOB, FORM_TREES, KEYSPACES, MAX_LEVELS, StoredBlob, Database, Item, Key, Node, Trees, item_at, item_bytes,
     item_key, item_value, node_bytes, node_children, node_items,
 )
 from tenure._store.tree.space cimport LARGEST_SHARED, space_is_draining, space_offset, space_take
@@ -37,17 +37,17 @@ cdef inline bint has_blob_to_move(const Versions* v, const Item* item) noexcept 
 
     A shared blob is not moved, since each of its items would get a copy of its own.
     """
-    cdef const Blob* blob = blob_of_item(v.base, item) if item.form == FORM_BLOB else NULL
+    cdef const StoredBlob* blob = blob_of_item(v.base, item) if item.form == FORM_BLOB else NULL
     return blob != NULL and space_is_draining(v.space, blob) and blob.references == 1
 
 
 cdef Item* copy_item(Relocation* r, Versions* v, const Item* item) noexcept nogil:
     cdef Item* copy = <Item*>copy_block(r, v, item, item_bytes(item))
-    cdef const Blob* blob
+    cdef const StoredBlob* blob
     cdef uint32_t offset
     if has_blob_to_move(v, item):
         blob = blob_of_item(v.base, item)
-        offset = space_offset(v.base, copy_block(r, v, blob, sizeof(Blob) + <uint64_t>blob.size))
+        offset = space_offset(v.base, copy_block(r, v, blob, sizeof(StoredBlob) + <uint64_t>blob.size))
         memcpy(item_value(copy), &offset, sizeof(offset))
     elif item.form == FORM_BLOB:
         blob_of_item(v.base, item).references += 1
@@ -115,7 +115,7 @@ cdef Item* move_item(Relocation* r, Versions* v, uint32_t* first, uint32_t* seco
 
 # ------------------------------------------------------------------------------------------------------------ walking
 
-cdef inline Key key_of(const Bookmark* mark) noexcept nogil:
+cdef inline Key bookmarked_key(const Bookmark* mark) noexcept nogil:
     return Key(mark.key.data, <uint32_t>mark.key.size) if mark.key.size else Key(b"", 0)
 
 
@@ -145,7 +145,7 @@ cdef bint visit_item(Relocation* r, Versions* v, uint32_t* first, uint32_t* seco
         if space_is_draining(v.space, item) or has_blob_to_move(v, item):
             move_item(r, v, first, second, c)
         return True
-    if not keys_equal(item_key(item, BY_KEY), key_of(&r.among_keys)):
+    if not keys_equal(item_key(item, BY_KEY), bookmarked_key(&r.among_keys)):
         rewind(&r.among_elements, False)
     memcpy(&before, item_value(item), sizeof(Trees))
     trees = before
@@ -160,7 +160,7 @@ cdef bint walk_tree(Relocation* r, Versions* v, uint32_t* first, uint32_t* secon
     cdef uint32_t* root = second if mark.in_second_tree else first
     cdef bint is_new_leaf = True, is_in_both
     cdef Cursor c
-    cursor_seek(&c, v.base, root[0], key_of(mark))
+    cursor_seek(&c, v.base, root[0], bookmarked_key(mark))
     while c.depth and r.budget > 0 and versions_ready(v, (MAX_LEVELS + PATHS) * LARGEST_SHARED, PATHS):
         r.budget -= 1
         if is_new_leaf:

@@ -63,7 +63,7 @@ cdef inline void fetch_window(const Uses* u, uint32_t hash, uint32_t slots) noex
             fetch(slot_at(&u.shards[hash >> HOME_BITS], hash, line * LINE_SLOTS))
 
 
-cdef inline Use* find(const Uses* u, uint32_t hash) noexcept nogil:
+cdef inline Use* find_use(const Uses* u, uint32_t hash) noexcept nogil:
     cdef const UseShard* shard = &u.shards[hash >> HOME_BITS]
     cdef uint32_t i
     if shard.count:
@@ -118,7 +118,7 @@ cdef void grow(const Uses* u, UseShard* shard) noexcept nogil:
 
 
 cdef void put(Uses* u, Use* slot, uint32_t hash, uint32_t stamp) noexcept nogil:
-    """Store a hash's stamp. `slot` is what `find` returned for the hash; if it is null, the hash is inserted."""
+    """Store a hash's stamp. `slot` is what `find_use` returned for the hash; if it is null, the hash is inserted."""
     cdef UseShard* shard = &u.shards[hash >> HOME_BITS]
     if slot != NULL:
         slot.stamp = stamp
@@ -155,7 +155,7 @@ cdef void uses_track(Uses* u, uint32_t databases, bint by_frequency) noexcept no
 
 
 cdef inline void count_uses(Uses* u, uint32_t hash, uint32_t count) noexcept nogil:
-    cdef Use* slot = find(u, hash)
+    cdef Use* slot = find_use(u, hash)
     cdef uint32_t frequency = 0
     if u.by_frequency:
         look(u, slot, &frequency)
@@ -175,7 +175,7 @@ cdef void uses_read(Uses* u, const uint64_t* records, size_t count) noexcept nog
 cdef void uses_written(Uses* u, uint32_t hash, bint is_new) noexcept nogil:
     uses_set_clock(u, max(u.now_ms, <int64_t>u.versions.head.time_ms))
     if is_new:
-        put(u, find(u, hash), hash, stamp_of(u, u.now_ms, FIRST_FREQUENCY))
+        put(u, find_use(u, hash), hash, stamp_of(u, u.now_ms, FIRST_FREQUENCY))
     elif hash != u.written or u.versions.head.version != u.written_version:
         count_uses(u, hash, 1)
     if u.looked_up == hash:
@@ -185,7 +185,7 @@ cdef void uses_written(Uses* u, uint32_t hash, bint is_new) noexcept nogil:
 
 
 cdef void uses_forget(Uses* u, uint32_t hash) noexcept nogil:
-    cdef Use* slot = find(u, hash)
+    cdef Use* slot = find_use(u, hash)
     if u.looked_up == hash:
         u.looked_up = 0
     if slot != NULL:
@@ -194,7 +194,7 @@ cdef void uses_forget(Uses* u, uint32_t hash) noexcept nogil:
 
 
 cdef void uses_set(Uses* u, uint32_t hash, int64_t idle_ms, uint32_t frequency) noexcept nogil:
-    put(u, find(u, hash), hash, stamp_of(u, u.now_ms - min(idle_ms, 180 * <int64_t>MAX_CORRECTION_MS), frequency))
+    put(u, find_use(u, hash), hash, stamp_of(u, u.now_ms - min(idle_ms, 180 * <int64_t>MAX_CORRECTION_MS), frequency))
 
 
 cdef void uses_prefetch(const Uses* u, uint32_t hash, bint whole) noexcept nogil:
@@ -202,4 +202,4 @@ cdef void uses_prefetch(const Uses* u, uint32_t hash, bint whole) noexcept nogil
 
 
 cdef int64_t uses_idle_ms(const Uses* u, uint32_t hash, uint32_t* frequency) noexcept nogil:
-    return look(u, find(u, hash), frequency)
+    return look(u, find_use(u, hash), frequency)

@@ -6,7 +6,7 @@ An *item* is a key with its value, and a *blob* stores a long value outside of i
 from libc.stdint cimport uint64_t
 from libc.string cimport memcpy
 
-from tenure._store.tree.node cimport FORM_BLOB, FORM_TREES, Blob, Item, Trees, item_bytes, item_value
+from tenure._store.tree.node cimport FORM_BLOB, FORM_TREES, StoredBlob, Item, Trees, item_bytes, item_value
 from tenure._store.tree.space cimport allocated_bytes
 from tenure._store.tree.versions cimport Versions, blob_of_item
 
@@ -39,5 +39,5 @@ cdef inline uint64_t weight(const char* base, const Item* item) noexcept nogil:
     """The memory of an item, including its blob or the trees of its collection."""
     cdef uint64_t bytes = allocated_bytes(item_bytes(item))
     if item.form == FORM_BLOB:
-        return bytes + allocated_bytes(sizeof(Blob) + <uint64_t>blob_of_item(base, item).size)
+        return bytes + allocated_bytes(sizeof(StoredBlob) + <uint64_t>blob_of_item(base, item).size)
     return bytes + trees_in(item).bytes if item.form == FORM_TREES else bytes

@@ -61,7 +61,7 @@ cdef struct Item:
     uint8_t form                # how the value is stored: a `Form`
     uint8_t type                # the value's data type
 
-cdef struct Blob:
+cdef struct StoredBlob:
     uint32_t references         # how many items refer to the blob; only the writer's thread changes the count
     uint32_t size
     uint64_t digest

@@ -5,7 +5,7 @@ Size classes grow by 16 bytes up to 1 KiB, then by an eighth of a power of two u
 list, and blocks are allocated from the first slab. A slab that becomes empty is released, unless it is the only one in
 its list. Otherwise a store that puts and deletes one key at the border of a slab would ask the system for memory each time.
 
-By default the system provides memory page by page, at one page fault each. So a slab prefaults `STEP` bytes at a time,
+By default the system provides memory page by page, at one page fault each. So a slab prefaults `PREFAULT_BYTES` bytes at a time,
 but only once it has filled its first step. A slab thus never has twice the memory that it needs, and small stores stay
 small.
 
@@ -60,7 +60,7 @@ cdef extern from * nogil:
 
 
 cdef enum:
-    STEP = 1 << 16                  # bytes that a slab prefaults at a time
+    PREFAULT_BYTES = 1 << 16                  # bytes that a slab prefaults at a time
     # MADV_POPULATE_WRITE, which older headers lack. Before Linux 5.14 the call fails, and pages are faulted in one by one.
     POPULATE_WRITE = 23
     MAX_SLABS = 1 << 16            # 64 GiB: the most that 32-bit offsets of 16-byte units can address
@@ -286,7 +286,7 @@ cdef uint32_t begin_slab(Space* s, uint32_t size) noexcept nogil:
     if s.emptied:
         number = take_emptied(s)
         set_size(s.region, number, size)
-        if s.slabs[number].touched > SLAB_BYTES - unusable + STEP:
+        if s.slabs[number].touched > SLAB_BYTES - unusable + PREFAULT_BYTES:
             slab_return_tail(&s.slabs[number], s.base, number, SLAB_BYTES - unusable, s.region.fd >= 0)
     else:
         number = find_slabs(s.region, 1, <uint8_t>size)
@@ -297,14 +297,14 @@ cdef uint32_t begin_slab(Space* s, uint32_t size) noexcept nogil:
 
 
 cdef void take_memory(Space* s, uint32_t number, uint64_t block_bytes) noexcept nogil:
-    """Prefault the memory for a new block at `slab.cut`, `STEP` bytes at a time, and count that memory as resident.
+    """Prefault the memory for a new block at `slab.cut`, `PREFAULT_BYTES` bytes at a time, and count that memory as resident.
 
-    The first `STEP` bytes of a slab are not prefaulted: they are faulted in page by page.
+    The first `PREFAULT_BYTES` bytes of a slab are not prefaulted: they are faulted in page by page.
     """
     cdef Slab* slab = &s.slabs[number]
-    cdef uint64_t end = slab.cut + block_bytes, first = slab.touched // STEP * STEP
-    if end > STEP:
-        end = min((end + STEP - 1) // STEP * STEP, SLAB_BYTES - SLAB_BYTES % block_bytes)
+    cdef uint64_t end = slab.cut + block_bytes, first = slab.touched // PREFAULT_BYTES * PREFAULT_BYTES
+    if end > PREFAULT_BYTES:
+        end = min((end + PREFAULT_BYTES - 1) // PREFAULT_BYTES * PREFAULT_BYTES, SLAB_BYTES - SLAB_BYTES % block_bytes)
         madvise(s.base + <uint64_t>number * SLAB_BYTES + first, end - first, POPULATE_WRITE)
     s.resident += end - slab.touched
     slab.touched = <uint32_t>end

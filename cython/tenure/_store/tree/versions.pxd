@@ -32,7 +32,7 @@ from libcpp.atomic cimport atomic
 
 from tenure._core.vec cimport Vec
 from tenure._store.tree.block_queue cimport BlockQueue
-from tenure._store.tree.node cimport Blob, Item, Node, Root
+from tenure._store.tree.node cimport StoredBlob, Item, Node, Root
 from tenure._store.tree.space cimport Space
 
 
@@ -178,4 +178,4 @@ cdef void versions_unpin(Versions* v, int32_t slot) noexcept nogil
 cdef Hold* versions_hold(Versions* v, const Root* root) noexcept nogil
 cdef void hold_end(Versions* v, Hold* hold) noexcept nogil      # the caller must not use `hold` afterwards
 
-cdef Blob* blob_of_item(const char* base, const Item* item) noexcept nogil
+cdef StoredBlob* blob_of_item(const char* base, const Item* item) noexcept nogil

@@ -20,7 +20,7 @@ from libc.string cimport memcpy, memset
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_order_release, memory_order_seq_cst
 
 from tenure._store.tree.node cimport (
-    BORROWS, FORM_BLOB, FORM_TREES, KEYSPACES, Blob, Database, Item, Node, Root, Trees, item_bytes, item_value, node_bytes,
+    BORROWS, FORM_BLOB, FORM_TREES, KEYSPACES, StoredBlob, Database, Item, Node, Root, Trees, item_bytes, item_value, node_bytes,
     node_children, node_items,
 )
 from tenure._store.tree.space cimport (
@@ -64,10 +64,10 @@ cdef inline uint64_t retired_of(const Versions* v, const void* at, uint64_t kind
 
 # ----------------------------------------------------------------------------------------------------------- freeing
 
-cdef Blob* blob_of_item(const char* base, const Item* item) noexcept nogil:
+cdef StoredBlob* blob_of_item(const char* base, const Item* item) noexcept nogil:
     cdef uint32_t offset
     memcpy(&offset, item_value(item), 4)
-    return <Blob*>space_at(base, offset)
+    return <StoredBlob*>space_at(base, offset)
 
 
 cdef void free_node(Versions* v, Node* n) noexcept nogil:
@@ -75,12 +75,12 @@ cdef void free_node(Versions* v, Node* n) noexcept nogil:
 
 
 cdef void free_item(Versions* v, Item* item) noexcept nogil:
-    cdef Blob* blob
+    cdef StoredBlob* blob
     if item.form == FORM_BLOB:
         blob = blob_of_item(v.base, item)
         blob.references -= 1
         if blob.references == 0:
-            space_give(v.space, blob, sizeof(Blob) + <uint64_t>blob.size)
+            space_give(v.space, blob, sizeof(StoredBlob) + <uint64_t>blob.size)
     space_give(v.space, item, item_bytes(item))
 
 

@@ -1,4 +1,4 @@
-"""`Reader`: the view of a process that maps a member's store. See `attached.pyx`.
+"""`AttachedReader`: the view of a process that maps a member's store. See `attached.pyx`.
 
 A *hold* keeps a committed state from being freed. The reader lists its holds for the member in the *cells* of a shared
 page. The *lease* lets a leader read from local memory, and a *grant* is a follower's lease. A1 is a rule in
@@ -15,7 +15,7 @@ from tenure._store.views.mapping cimport SlotPage, Words, is_alive, lease_covers
 from tenure._store.views.reading cimport View, is_ours
 
 
-cdef class Reader(View):
+cdef class AttachedReader(View):
     cdef const Words* words
     cdef SlotPage* page
     # Bookkeeping for `page.cells`, each of which names one held version. Guarded by the object's critical section.
@@ -24,7 +24,7 @@ cdef class Reader(View):
     cdef uint32_t newest_cell
 
 
-cdef inline int64_t reader_fence(Reader reader) noexcept:
+cdef inline int64_t reader_fence(AttachedReader reader) noexcept:
     """Return the applied index if the member is alive and its lease is valid now, else -1.
 
     The loads follow the order that _core/fence.hpp requires.
@@ -40,7 +40,7 @@ cdef inline int64_t reader_fence(Reader reader) noexcept:
     return reader.words.applied.load(memory_order_acquire)
 
 
-cdef inline Cover reader_cover(Reader reader) noexcept:
+cdef inline Cover reader_cover(AttachedReader reader) noexcept:
     """Like `reader_fence`, but a follower's grant counts too. The result's `applied` is -1 without a lease or grant."""
     cdef Cover cover
     if not is_ours(reader):

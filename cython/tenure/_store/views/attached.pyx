@@ -1,4 +1,4 @@
-"""`Reader`: reads a member's store from another process, without a system call. Any thread.
+"""`AttachedReader`: reads a member's store from another process, without a system call. Any thread.
 
 A reader maps the two files that `Exporter.admit` hands out: the store, read-only, and a *slot page*. In that page the
 reader tells the member which states it *pins* (for one lookup) and *holds* (for a snapshot), so that they are not freed.
@@ -48,7 +48,7 @@ class Incompatible(Exception):
     """This process cannot read the member's memory; the text says why."""
 
 
-cdef bint sleep_until_applied(Reader reader, uint64_t index, int64_t deadline_ns) except -1:
+cdef bint sleep_until_applied(AttachedReader reader, uint64_t index, int64_t deadline_ns) except -1:
     """Sleep until the member has applied `index`. Returns False if the deadline passed or the member has stopped."""
     cdef uint32_t round
     cdef int64_t left_ns
@@ -73,7 +73,7 @@ cdef bint sleep_until_applied(Reader reader, uint64_t index, int64_t deadline_ns
             reader.page.sleepers.fetch_sub(1, memory_order_seq_cst)
 
 
-cdef void write_cell(Reader reader, uint32_t cell, uint64_t content) noexcept:
+cdef void write_cell(AttachedReader reader, uint32_t cell, uint64_t content) noexcept:
     # release: when a hold ends, its reads of the state finish before the member sees that the cell is free
     reader.page.cells[cell].store(content, memory_order_release)
     reader.page.cells_used.store(<uint32_t>reader.cell_users.size, memory_order_release)
@@ -82,7 +82,7 @@ cdef void write_cell(Reader reader, uint32_t cell, uint64_t content) noexcept:
     reader.page.cells_changes.fetch_add(1, memory_order_seq_cst)
 
 
-cdef int64_t free_cell(Reader reader) except -1:
+cdef int64_t free_cell(AttachedReader reader) except -1:
     if reader.free_cells.size:
         reader.free_cells.size -= 1
         return reader.free_cells.data[reader.free_cells.size]
@@ -95,7 +95,7 @@ cdef int64_t free_cell(Reader reader) except -1:
 
 
 @cython.final
-cdef class Reader(View):
+cdef class AttachedReader(View):
     """A read-only view of the store of a member that runs in another process on this machine."""
 
     def __cinit__(self, int store_fd, int slots_fd, int64_t asked_ns):
@@ -196,3 +196,7 @@ cdef class Reader(View):
     def hold(self):
         """Hold the newest committed state until the returned `Snapshot` is freed."""
         return Snapshot(self)
+
+
+# The names under which Python imports these.
+Reader = AttachedReader

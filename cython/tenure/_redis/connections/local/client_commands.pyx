@@ -17,7 +17,7 @@ from tenure._redis.connections.state.types cimport (
     FANOUT_KILL, FANOUT_LIST, FANOUT_UNBLOCK, HEARS_ALL, HEARS_BUT_NEXT, HEARS_NOTHING, NAME_BYTES, OP_IS_FANOUT,
     TRACKING_BCAST, TRACKING_BROKEN, UNBLOCK_ERROR, UNBLOCK_TIMEOUT,
 )
-from tenure._redis.connections.state.wording cimport error, is_word, put_number, put_text, unknown_subcommand, wrong_arity
+from tenure._redis.connections.state.wording cimport error, is_word, put_decimal, put_text, unknown_subcommand, wrong_arity
 
 
 cdef bint name_allowed(const Key* name) noexcept nogil:
@@ -68,7 +68,7 @@ cdef uint32_t subscriptions_to(const Client* c, uint32_t kind) noexcept nogil:
     return count
 
 
-cdef bint put_flags(Vec[char]* out, const Client* c) noexcept nogil:
+cdef bint put_client_flags(Vec[char]* out, const Client* c) noexcept nogil:
     cdef size_t begin = out.size
     return (
         (not c.monitoring or put_text(out, b"O")) and (c.subscriptions.size == 0 or put_text(out, b"P"))
@@ -83,7 +83,7 @@ cdef inline int64_t redirect_of(const Client* c) noexcept nogil:
 
 
 cdef bint put_size(Vec[char]* out, const char* name, size_t size) noexcept nogil:
-    return put_text(out, name) and put_number(out, <int64_t>size)
+    return put_text(out, name) and put_decimal(out, <int64_t>size)
 
 
 cdef bint put_buffers(Vec[char]* out, const Client* c) noexcept nogil:
@@ -109,25 +109,25 @@ cdef bint put_client(Vec[char]* out, const Client* c) noexcept nogil:
     if c.last_command != NULL:
         last_command = c.last_command.name
     return (
-        put_text(out, b"id=") and put_number(out, <int64_t>c.id)
+        put_text(out, b"id=") and put_decimal(out, <int64_t>c.id)
         and put_text(out, b" addr=") and put_text(out, c.address)
         and put_text(out, b" laddr=") and put_text(out, c.local_address)
-        and put_text(out, b" fd=") and put_number(out, c.fd)
+        and put_text(out, b" fd=") and put_decimal(out, c.fd)
         and put_text(out, b" name=") and emit_raw(out, c.name, c.name_size)
-        and put_text(out, b" age=") and put_number(out, (now_ns - c.since_ns) // 1000000000)
-        and put_text(out, b" idle=") and put_number(out, (now_ns - c.last_command_ns) // 1000000000)
-        and put_text(out, b" flags=") and put_flags(out, c)
-        and put_text(out, b" db=") and put_number(out, c.database)
-        and put_text(out, b" sub=") and put_number(out, subscriptions_to(c, TO_CHANNEL))
-        and put_text(out, b" psub=") and put_number(out, subscriptions_to(c, TO_PATTERN))
-        and put_text(out, b" ssub=") and put_number(out, subscriptions_to(c, TO_SHARD))
-        and put_text(out, b" multi=") and put_number(out, <int64_t>c.transaction.parts_count if c.transaction.open else -1)
+        and put_text(out, b" age=") and put_decimal(out, (now_ns - c.since_ns) // 1000000000)
+        and put_text(out, b" idle=") and put_decimal(out, (now_ns - c.last_command_ns) // 1000000000)
+        and put_text(out, b" flags=") and put_client_flags(out, c)
+        and put_text(out, b" db=") and put_decimal(out, c.database)
+        and put_text(out, b" sub=") and put_decimal(out, subscriptions_to(c, TO_CHANNEL))
+        and put_text(out, b" psub=") and put_decimal(out, subscriptions_to(c, TO_PATTERN))
+        and put_text(out, b" ssub=") and put_decimal(out, subscriptions_to(c, TO_SHARD))
+        and put_text(out, b" multi=") and put_decimal(out, <int64_t>c.transaction.parts_count if c.transaction.open else -1)
         and put_size(out, b" watch=", c.transaction.watched_count) and put_buffers(out, c)
         and put_size(out, b" pending=", c.ops)
         and put_text(out, b" cmd=") and put_text(out, last_command)
         and put_text(out, b" user=") and put_user(out, c)
-        and put_text(out, b" redir=") and put_number(out, redirect_of(c))
-        and put_text(out, b" resp=") and put_number(out, c.protocol)
+        and put_text(out, b" redir=") and put_decimal(out, redirect_of(c))
+        and put_text(out, b" resp=") and put_decimal(out, c.protocol)
         and put_text(out, b" lib-name=") and put_text(out, c.library[0])
         and put_text(out, b" lib-ver=") and put_text(out, c.library[1]) and put_text(out, b"\n")
     )

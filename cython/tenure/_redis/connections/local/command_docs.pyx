@@ -84,7 +84,7 @@ cdef uint32_t count_commands() noexcept nogil:
     return found
 
 
-cdef bint put_flags(Vec[char]* out, const Command* command, int32_t protocol) noexcept nogil:
+cdef bint put_command_flags(Vec[char]* out, const Command* command, int32_t protocol) noexcept nogil:
     cdef uint32_t count = 0, i
     cdef bint enough
     for i in range(<uint32_t>FLAGS):
@@ -121,7 +121,7 @@ cdef bint put_tips(Vec[char]* out, const Command* command, int32_t protocol, Sha
 cdef bint put_row(Vec[char]* out, const Command* command, int32_t protocol, Share share) noexcept nogil:
     return (
         emit_array(out, 10)
-        and bulk_text(out, command.name) and emit_integer(out, command.arity) and put_flags(out, command, protocol)
+        and bulk_text(out, command.name) and emit_integer(out, command.arity) and put_command_flags(out, command, protocol)
         and emit_integer(out, command.first_key) and emit_integer(out, command.last_key)
         and emit_integer(out, command.key_step) and put_categories(out, command, protocol)
         and put_tips(out, command, protocol, share)
@@ -140,7 +140,7 @@ cdef const RoutingTips* next_without_row(const Command* container, Share share, 
     return NULL
 
 
-cdef bint put_command(Vec[char]* out, const Command* command, int32_t protocol, Share share) noexcept nogil:
+cdef bint put_command_info(Vec[char]* out, const Command* command, int32_t protocol, Share share) noexcept nogil:
     cdef uint32_t i, cursor = 0, without_row = 0
     cdef const RoutingTips* tips
     cdef Command row
@@ -187,7 +187,7 @@ cdef bint put_all(Vec[char]* out, int32_t protocol, Share share, bint documents,
         elif names:
             enough = enough and bulk_text(out, command_at(i).name)
         else:
-            enough = enough and put_command(out, command_at(i), protocol, share)
+            enough = enough and put_command_info(out, command_at(i), protocol, share)
     return enough
 
 
@@ -281,7 +281,7 @@ cdef bint command_about_commands(
         found = command_of(&arguments[i], 1)
         if found != NULL:
             enough = enough and (
-                put_document(out, found, protocol) if documents else put_command(out, found, protocol, share))
+                put_document(out, found, protocol) if documents else put_command_info(out, found, protocol, share))
         elif not documents:
             enough = enough and (emit_nil(out, 3) if protocol == 3 else emit_raw(out, b"*-1\r\n", 5))
     return enough

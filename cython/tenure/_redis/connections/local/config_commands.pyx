@@ -19,8 +19,8 @@ cdef enum:
     GROUP_SETTINGS = 4
     SETTINGS = 16
 
-cdef const char* group_names[GROUP_SETTINGS]
-group_names[:] = [b"notify-keyspace-events", b"maxmemory", b"maxmemory-policy", b"evictable-databases"]
+cdef const char* group_setting_names[GROUP_SETTINGS]
+group_setting_names[:] = [b"notify-keyspace-events", b"maxmemory", b"maxmemory-policy", b"evictable-databases"]
 
 
 cdef void settings(const Front* f, const char** names, const char** texts, int64_t* numbers) noexcept nogil:
@@ -85,7 +85,7 @@ cdef bint has_value(const Front* f, const Key* name, Key value) noexcept nogil:
 cdef bint is_of_group(const Key* name) noexcept nogil:
     cdef int i
     for i in range(GROUP_SETTINGS):
-        if is_word(name, group_names[i]):
+        if is_word(name, group_setting_names[i]):
             return True
     return False
 
@@ -107,12 +107,12 @@ cdef uint32_t group_setting_words(const Front* f, const Key* arguments, uint32_t
     for setting in range(GROUP_SETTINGS):
         last = 0
         for i in range(2, count, 2):
-            if is_word(&arguments[i], group_names[setting]):
+            if is_word(&arguments[i], group_setting_names[setting]):
                 last = i
         if last:
             words[used], words[used + 1] = arguments[last], arguments[last + 1]
             used += 2
-    if used == 3 and is_word(&words[1], group_names[0]):        # leaders of all releases know this command
+    if used == 3 and is_word(&words[1], group_setting_names[0]):        # leaders of all releases know this command
         words[0], words[1] = text_key(b"tenure.notices"), words[2]
         return 2
     words[0] = text_key(b"tenure.config")
@@ -172,7 +172,7 @@ cdef bint config(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
     read_letters(f, letters, sizeof(letters))
     read_memory_settings(f, &memory)
     for i in range(GROUP_SETTINGS):
-        names[FIXED_SETTINGS + i] = group_names[i]
+        names[FIXED_SETTINGS + i] = group_setting_names[i]
     texts[FIXED_SETTINGS] = letters
     texts[FIXED_SETTINGS + 1] = NULL
     numbers[FIXED_SETTINGS + 1] = memory.limit

@@ -27,7 +27,7 @@ from tenure._redis.connections.state.addresses cimport MemberAddress, AddressTab
 from tenure._redis.connections.state.types cimport (
     OBSTACLE_BYTES, Front, FrontCounts, FrontOrders, Statistics, front_counts_add, front_counts_note, front_counts_since,
 )
-from tenure._redis.connections.state.wording cimport is_word, put_field, put_number, put_text
+from tenure._redis.connections.state.wording cimport is_word, put_field, put_decimal, put_text
 from tenure._redis.table cimport command_at, commands_count
 from tenure._store.state.memory_settings cimport (
     SETTING_LIMIT, SETTING_POLICY, MemorySettings, listed_databases, memory_settings_in, policy_name,
@@ -137,10 +137,10 @@ cdef bint put_threads(Vec[char]* text, const Front* f) noexcept nogil:
         memset(&counts, 0, sizeof(counts))
         front_counts_add(&counts, f.sides[i].gauges)
         enough = (
-            enough and put_text(text, b"io_thread_") and put_number(text, i) and put_text(text, b":clients=")
-            and put_number(text, <int64_t>counts.clients) and put_text(text, b",commands=")
-            and put_number(text, <int64_t>counts.commands) and put_text(text, b",busy_ms=")
-            and put_number(text, <int64_t>counts.busy_ns // 1000000) and put_text(text, b"\r\n")
+            enough and put_text(text, b"io_thread_") and put_decimal(text, i) and put_text(text, b":clients=")
+            and put_decimal(text, <int64_t>counts.clients) and put_text(text, b",commands=")
+            and put_decimal(text, <int64_t>counts.commands) and put_text(text, b",busy_ms=")
+            and put_decimal(text, <int64_t>counts.busy_ns // 1000000) and put_text(text, b"\r\n")
         )
     return enough
 
@@ -161,7 +161,7 @@ cdef void reset_statistics(const Front* f) noexcept nogil:
         statistics_reset(f.sides[i].statistics)
 
 
-cdef bint put_command(Vec[char]* text, const Front* f, uint32_t command) noexcept nogil:
+cdef bint put_command_statistics(Vec[char]* text, const Front* f, uint32_t command) noexcept nogil:
     cdef uint64_t sums[<int>COMMAND_COUNTS]
     cdef unsigned long long calls, took_ns, rejected, failed, each_ns
     cdef char line[320]
@@ -185,7 +185,7 @@ cdef bint put_commands(Vec[char]* text, const Front* f) noexcept nogil:
     cdef bint enough = heading(text, b"# Commandstats\r\n")
     cdef uint32_t i
     for i in range(commands_count()):
-        enough = enough and put_command(text, f, i)
+        enough = enough and put_command_statistics(text, f, i)
     return enough
 
 
@@ -232,8 +232,8 @@ cdef bint put_human(Vec[char]* text, const char* name, int64_t bytes) noexcept n
     """Format as megabytes with two decimals, as in 1.25M."""
     cdef int64_t hundredths = (bytes * 100) >> 20
     return (
-        put_text(text, name) and put_text(text, b":") and put_number(text, hundredths // 100)
-        and put_text(text, b"." if hundredths % 100 > 9 else b".0") and put_number(text, hundredths % 100)
+        put_text(text, name) and put_text(text, b":") and put_decimal(text, hundredths // 100)
+        and put_text(text, b"." if hundredths % 100 > 9 else b".0") and put_decimal(text, hundredths % 100)
         and put_text(text, b"M\r\n")
     )
 
@@ -261,10 +261,10 @@ cdef bint put_memory(Vec[char]* text, const Front* f) noexcept nogil:
 
 cdef bint put_slave(Vec[char]* text, const MemberAddress* address, uint32_t number) noexcept nogil:
     return (
-        put_text(text, b"slave") and put_number(text, number) and put_text(text, b":ip=") and put_text(text, address.host)
-        and put_text(text, b",port=") and put_number(text, address.port)
+        put_text(text, b"slave") and put_decimal(text, number) and put_text(text, b":ip=") and put_text(text, address.host)
+        and put_text(text, b",port=") and put_decimal(text, address.port)
         and put_text(text, b",state=online,offset=" if address.connected else b",state=offline,offset=")
-        and put_number(text, <int64_t>address.reached) and put_text(text, b",lag=0\r\n")
+        and put_decimal(text, <int64_t>address.reached) and put_text(text, b",lag=0\r\n")
     )
 
 
@@ -305,11 +305,11 @@ cdef bint put_databases(Vec[char]* text, const Front* f) noexcept nogil:
     for i in range(<uint32_t>OWN_DATABASE):
         if root.databases[i].keys:
             enough = (
-                enough and put_text(text, b"db") and put_number(text, i) and put_text(text, b":keys=")
-                and put_number(text, <int64_t>tree_count(base, root.databases[i].keys)) and put_text(text, b",expires=")
-                and put_number(text, <int64_t>tree_count(base, root.databases[i].ends))
+                enough and put_text(text, b"db") and put_decimal(text, i) and put_text(text, b":keys=")
+                and put_decimal(text, <int64_t>tree_count(base, root.databases[i].keys)) and put_text(text, b",expires=")
+                and put_decimal(text, <int64_t>tree_count(base, root.databases[i].ends))
                 and put_text(text, b",avg_ttl=0,subexpiry=")
-                and put_number(text, <int64_t>tree_count(base, root.databases[field_ends_of(i)].keys))
+                and put_decimal(text, <int64_t>tree_count(base, root.databases[field_ends_of(i)].keys))
                 and put_text(text, b"\r\n")
             )
     versions_unpin(f.store.versions, slot)

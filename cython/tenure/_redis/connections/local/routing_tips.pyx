@@ -28,7 +28,7 @@ cdef const char* kept(str text) except NULL:
     return encoded
 
 
-cdef int declare(str request, str response, str names) except -1:
+cdef int declare_tips(str request, str response, str names) except -1:
     """Add tips for each of the space-separated `names`. A name may be followed by a colon and its `RoutingTips.arity`."""
     global count
     for word in names.split():
@@ -43,20 +43,20 @@ cdef int declare(str request, str response, str names) except -1:
     return 0
 
 
-declare("multi_shard", "", "mget")
-declare("multi_shard", "agg_sum", "del exists touch unlink")
-declare("multi_shard", "all_succeeded", "mset")
-declare("all_shards", "", "keys")
-declare("all_shards", "agg_sum", "dbsize")
-declare("all_shards", "agg_min", "wait waitaof")
-declare("all_shards", "agg_logical_and", "script|exists")
-declare("all_shards", "one_succeeded", "function|kill script|kill")
-declare("all_shards", "all_succeeded", "flushall flushdb ping memory|purge")
-declare("all_shards", "all_succeeded", "function|delete function|flush function|load function|restore")
-declare("all_shards", "special", "info randomkey function|stats memory|doctor memory|malloc-stats memory|stats")
-declare("all_nodes", "", "slowlog|get:-2")
-declare("all_nodes", "agg_sum", "latency|reset slowlog|len:2")
-declare("all_nodes", "all_succeeded", "script|flush script|load acl|deluser acl|save acl|setuser slowlog|reset:2")
-declare("all_nodes", "all_succeeded", "config|set:-4 config|resetstat:2 config|rewrite:2 client|setinfo:4 client|setname:3")
-declare("all_nodes", "special", "latency|doctor latency|graph latency|histogram latency|history latency|latest")
-declare("special", "special", "scan")
+declare_tips("multi_shard", "", "mget")
+declare_tips("multi_shard", "agg_sum", "del exists touch unlink")
+declare_tips("multi_shard", "all_succeeded", "mset")
+declare_tips("all_shards", "", "keys")
+declare_tips("all_shards", "agg_sum", "dbsize")
+declare_tips("all_shards", "agg_min", "wait waitaof")
+declare_tips("all_shards", "agg_logical_and", "script|exists")
+declare_tips("all_shards", "one_succeeded", "function|kill script|kill")
+declare_tips("all_shards", "all_succeeded", "flushall flushdb ping memory|purge")
+declare_tips("all_shards", "all_succeeded", "function|delete function|flush function|load function|restore")
+declare_tips("all_shards", "special", "info randomkey function|stats memory|doctor memory|malloc-stats memory|stats")
+declare_tips("all_nodes", "", "slowlog|get:-2")
+declare_tips("all_nodes", "agg_sum", "latency|reset slowlog|len:2")
+declare_tips("all_nodes", "all_succeeded", "script|flush script|load acl|deluser acl|save acl|setuser slowlog|reset:2")
+declare_tips("all_nodes", "all_succeeded", "config|set:-4 config|resetstat:2 config|rewrite:2 client|setinfo:4 client|setname:3")
+declare_tips("all_nodes", "special", "latency|doctor latency|graph latency|histogram latency|history latency|latest")
+declare_tips("special", "special", "scan")

@@ -14,7 +14,7 @@ cdef bint is_word(const Key* argument, const char* word) noexcept nogil        #
 
 # Pieces of a text that becomes one reply.
 cdef bint put_text(Vec[char]* out, const char* text) noexcept nogil
-cdef bint put_number(Vec[char]* out, int64_t value) noexcept nogil
+cdef bint put_decimal(Vec[char]* out, int64_t value) noexcept nogil
 cdef bint put_field(Vec[char]* out, const char* name, int64_t value) noexcept nogil        # a line of INFO
 
 cdef Key text_key(const char* text) noexcept nogil      # without the terminating zero
