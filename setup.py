@@ -1,9 +1,10 @@
 """Builds the compiled core.
 
-Every `cython/tenure/**/X.pyx` becomes the extension module of the same dotted name. The pure Raft sources are built a
-second time under `tenure._dev.proof.raft`, and the host's evaluator as `tenure._dev.proof.evaluator`, with the guard
-switches compiled in (TENURE_PROOF): these copies are what the simulator checks, and no production module links them.
-The forwarder and its neighbours are copied to `tenure._dev.forwarding` likewise, for the seeded test of repetition.
+Each folder of `cython/tenure` becomes one extension module: its `compiled.pyx` includes the other files. A `.pyx` that
+is not included becomes a module of its own. "The build" in docs/internals/design/0011-architecture.md has the reasons.
+
+The simulator checks copies that have the guard switches compiled in (TENURE_PROOF): `_raft` as `_dev.proof.raft`, and
+the host's evaluator as `_dev.proof.evaluator`. `_host/requests` is copied to `_dev.forwarding`, for a seeded test.
 
 Cython runs when `build_ext` does, so that metadata and source distributions cost nothing.
 
@@ -27,34 +28,21 @@ from __future__ import annotations
 
 import functools
 import gc
-import hashlib
 import multiprocessing
 import os
 import platform
 import re
 import runpy
 import shutil
-import subprocess
 import sys
 import sysconfig
-import threading
-import time
-from collections import Counter
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from setuptools import Distribution, Extension, setup
 from setuptools.command.bdist_wheel import bdist_wheel
 from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
-from setuptools.errors import CompileError
 from setuptools.modified import newer_group
-
-if TYPE_CHECKING:
-    from multiprocessing.process import BaseProcess
-    from multiprocessing.synchronize import Semaphore
-
-    from Cython.Compiler.Main import CompilationOptions, Context
 
 ROOT = Path(__file__).resolve().parent
 SOURCES = Path("cython")
@@ -62,7 +50,6 @@ PACKAGES = Path("src")
 GENERATED = Path("build/cython")
 PROOF_SOURCES = GENERATED / "proof"
 TRANSLATED = Path(os.environ.get("CYTHON_CACHE_DIR") or "build/translated")
-PRECOMPILED = "precompiled.hpp"  # for the modules of its folder, and of those below that have none
 PUBLIC_INTERFACE = ("capi.pxd", "capi.hpp")
 VERSION_FILE = PACKAGES / "tenure" / "_version.py"
 RAFT_DRIVERS = SOURCES / "tenure" / "_dev" / "raft"
@@ -86,24 +73,8 @@ COMPILE = [
     "-Wno-missing-field-initializers",
     *([] if platform.machine() == "x86_64" else ["-fsigned-char"]),  # as on x86-64, where the tests run
 ]
-# Modules that run at the start, on a change of members, after a failure or for an operator, never for each request.
-RARELY_RUN = {
-    "_host": "host",
-    "_host/peers": "group_sync",
-    "_host/python": "host_core options",
-    "_host/state": "roster",
-    "_net": "handshake openssl peer_authentication resolver route",
-    "_raft": "changer conf_change",
-    "_redis/commands": "introspection stream_info",
-    "_redis/connections": "edge",
-    "_redis/connections/local": "acl client_commands command_docs info operator_commands routing_tips",
-    "_redis/connections/routing": "sentinel",
-    "_redis/scripting": "lua",
-    "_redis/users": "user_changes",
-    "_storage": "directory error inspection time_note",
-    "_store": "first_release host_driver store_driver",
-}
-LITTLE_OPTIMIZATION = "-Og"  # compiles in little more than half the time
+# What Cython marks like this runs once, at import. Optimizing it would take a tenth of the build.
+AT_IMPORT = '-DCYTHON_SMALL_CODE=__attribute__((cold, optimize("O0")))'
 SANITIZERS = {
     "thread": ["-fsanitize=thread", "-g"],
     "address": ["-fsanitize=address,undefined", "-fno-sanitize-recover=undefined", "-g"],
@@ -133,6 +104,7 @@ DIRECTIVES = {
     "freethreading_compatible": True,
     "legacy_implicit_noexcept": False,
 }
+ONLY = tuple(filter(None, os.environ.get("TENURE_ONLY", "").split(",")))
 ABI3 = os.environ.get("TENURE_ABI3") == "1"
 ABI3_VERSION = (3, 12)
 # A wheel claims no older interpreter than the one that builds it: older ones do not find the modules that 3.15 names.
@@ -141,20 +113,13 @@ WITHOUT_EXPIRY_CHECK = os.environ.get("TENURE_WITHOUT_EXPIRY_CHECK") == "1"
 UNGUARDED = Path("build/unguarded")
 # Modules that the copies for the simulator use in the place of others.
 PROOF_NAMES = dict.fromkeys(("tenure._raft", "tenure._dev.raft"), "tenure._dev.proof.raft")
-STAGE_NAMES = dict.fromkeys(
-    ("tenure._host.group.member", "tenure._core.clock", "tenure._core.fence"), "tenure._dev.proof.stage"
-)
+STAGE_NAMES = {f"tenure.{folder}.compiled": "tenure._dev.proof.stage" for folder in ("_host.group", "_core")}
 # The same for the copies that the seeded test of repetition runs.
-FORWARDING = ("evaluator", "forwarder", "peer_requests")
-FORWARDING_NAMES = {f"tenure._host.requests.{name}": f"tenure._dev.forwarding.{name}" for name in FORWARDING} | {
-    f"tenure.{name}": "tenure._dev.forwarding.stage"
-    for name in ("_host.group.member", "_core.clock", "_core.fence", "_net.transport", "_raft.raft", "_raft.group_time")
+FORWARDING_NAMES = {
+    f"tenure.{folder}.compiled": "tenure._dev.forwarding.stage" for folder in ("_host.group", "_core", "_net", "_raft")
 }
 CIMPORT = re.compile(r"^[ \t]*(?:from (tenure[\w.]+) cimport|cimport (tenure[\w.]+))", re.MULTILINE)
-LIBRARY_CIMPORT = re.compile(r"^from ((?:libc|libcpp|posix)\.\w+) cimport", re.MULTILINE)
-INCLUDE = re.compile(r'(?:include|cdef extern from)\s+"(tenure/[^"]+)"')
-TELL_S = 15.0
-POLL_S = 0.05  # how soon a core that has become free is used again
+INCLUDE = re.compile(r'(?:include|cdef extern from)\s+"([^"]+)"')
 
 
 def jobs() -> int:
@@ -176,13 +141,10 @@ def is_for_tests(name: str) -> bool:
     return name.startswith("tenure._dev.") and not name.startswith("tenure._dev.proof")
 
 
-def stubs_for_tests(modules: list[Extension]) -> dict[str, list[str]]:
-    """The stubs of modules that a wheel leaves out, by package."""
-    found: dict[str, list[str]] = {}
-    for name in filter(is_for_tests, (module.name for module in modules)):
-        package, _, module = name.rpartition(".")
-        found.setdefault(package, []).append(f"{module}.pyi")
-    return found
+def files_for_tests(suffix: str) -> list[Path]:
+    """The Python files or stubs that a wheel leaves out, relative to the package's root."""
+    files = (path.relative_to(PACKAGES) for path in PACKAGES.glob(f"tenure/_dev/**/[!_]*{suffix}"))
+    return [path for path in files if is_for_tests(".".join(path.with_suffix("").parts))]
 
 
 def replace_file(path: Path, text: str) -> None:
@@ -209,211 +171,106 @@ def copy_source(source: Path, target: Path, names: dict[str, str]) -> None:
 
 
 def generate_proof_sources() -> None:
-    """Copy what the simulators check, sources and stubs, under other names: `_raft`, and parts of the host."""
-    for source_root, target_root, suffixes in (
-        (SOURCES, PROOF_SOURCES, {".pyx", ".pxd", ".hpp"}),
-        (PACKAGES, PACKAGES, {".pyi"}),
+    """Copy what the simulators check under other names, and delete the copies whose original has gone."""
+    raft, requests, copies = SOURCES / "tenure/_raft", SOURCES / "tenure/_host/requests", PROOF_SOURCES / "tenure/_dev"
+    wanted = set()
+    for sources, folder, names in (
+        ((*raft.glob("*"), *RAFT_DRIVERS.glob("*")), copies / "proof/raft", PROOF_NAMES),
+        (requests.glob("evaluator.*"), copies / "proof", PROOF_NAMES | STAGE_NAMES),
+        (requests.glob("*"), copies / "forwarding", FORWARDING_NAMES),
+        (PACKAGES.glob("tenure/_dev/raft/*.pyi"), PACKAGES / "tenure/_dev/proof/raft", PROOF_NAMES),
     ):
-        target_folder = target_root / "tenure" / "_dev" / "proof" / "raft"
-        wanted = set()
-        for source in (*source_root.glob("tenure/_raft/*"), *source_root.glob("tenure/_dev/raft/*")):
-            if source.suffix in suffixes:
-                copy_source(source, target_folder / source.name, PROOF_NAMES)
-                wanted.add(source.name)
-        for stale in target_folder.iterdir() if target_folder.exists() else ():
-            if stale.suffix in suffixes and stale.name not in wanted:
-                stale.unlink()
-        for source in (source_root / "tenure" / "_host" / "requests").glob("evaluator.*"):
-            if source.suffix in suffixes:
-                copy_source(source, target_root / "tenure" / "_dev" / "proof" / source.name, PROOF_NAMES | STAGE_NAMES)
-    for name in FORWARDING:
-        for source in (SOURCES / "tenure" / "_host" / "requests").glob(f"{name}.p[xy][dx]"):
-            copy_source(source, PROOF_SOURCES / "tenure" / "_dev" / "forwarding" / source.name, FORWARDING_NAMES)
-
-
-def remove_orphans() -> None:
-    """Delete the modules that were built in place from sources that have moved. They would hide their successors."""
-    for built in PACKAGES.rglob("*.so"):
-        source = built.relative_to(PACKAGES).with_name(f"{built.name.partition('.')[0]}.pyx")
-        if not (SOURCES / source).exists() and not (PROOF_SOURCES / source).exists():
-            built.unlink()
-
-
-def extensions() -> list[Extension]:
-    """One module for every `.pyx`, with the switches of the environment."""
-    chosen = os.environ.get("TENURE_SANITIZE")
-    sanitizer = [*SANITIZERS[chosen], "-fno-omit-frame-pointer"] if chosen else []
-    only = tuple(filter(None, os.environ.get("TENURE_ONLY", "").split(",")))
-    quick = ["-O0", "-g0"] if os.environ.get("TENURE_QUICK") == "1" else []
-    rarely_run = {
-        SOURCES / "tenure" / folder / f"{name}.pyx" for folder, names in RARELY_RUN.items() for name in names.split()
-    }
-    found = []
-    for root in (SOURCES, PROOF_SOURCES):
-        for source in sorted(root.rglob("*.pyx")):
-            name = ".".join(source.relative_to(root).with_suffix("").parts)
-            wanted = is_for_tests(name) if only == ("for-tests",) else name.removeprefix("tenure.").startswith(only)
-            if only and not wanted:
-                continue
-            macros: list[tuple[str, str | None]] = []
-            if name.startswith("tenure._dev.proof."):
-                macros.append(("TENURE_PROOF", "1"))
-            if WITHOUT_EXPIRY_CHECK:
-                macros.append(("TENURE_WITHOUT_EXPIRY_CHECK", "1"))
-            if ABI3:
-                macros.append(("Py_LIMITED_API", "0x{:02X}{:02X}0000".format(*ABI3_VERSION)))
-            level = [LITTLE_OPTIMIZATION] if source in rarely_run else []
-            found.append(
-                Extension(
-                    name,
-                    [str(source)],
-                    language="c++",
-                    include_dirs=[str(SOURCES)],
-                    define_macros=macros,
-                    extra_compile_args=[*COMPILE, *level, *sanitizer, *quick],
-                    extra_link_args=["-pthread", *sanitizer],
-                    py_limited_api=ABI3,
-                )
-            )
-    return found
+        for source in (source for source in sources if source.suffix in {".pyx", ".pxd", ".hpp", ".pyi"}):
+            copy_source(source, folder / source.name, names)
+            wanted.add(folder / source.name)
+    for stale in {*PROOF_SOURCES.rglob("*.*"), *PACKAGES.glob("tenure/_dev/proof/raft/*.pyi")} - wanted:
+        stale.unlink()
 
 
 @functools.cache
 def named_in(source: Path) -> set[Path]:
-    """The declarations and headers of ours that a source names."""
+    """The files of ours that a source cimports or includes."""
     text = source.read_text("utf-8")
     names = [f"{(first or second).replace('.', '/')}.pxd" for first, second in CIMPORT.findall(text)]
-    candidates = [root / name for name in (*names, *INCLUDE.findall(text)) for root in (SOURCES, PROOF_SOURCES)]
-    return set(filter(Path.exists, candidates))
+    roots = (source.parent, SOURCES, PROOF_SOURCES)
+    return set(filter(Path.exists, (root / name for name in (*names, *INCLUDE.findall(text)) for root in roots)))
 
 
-def inputs_of(source: Path) -> list[Path]:
-    """Every file of ours that a module is made from.
-
-    `cythonize` would search all of `sys.path` for each cimported name, which takes ten seconds of every build.
-    """
+def inputs_of(source: Path) -> list[str]:
+    """Every file of ours that a module is made from. `cythonize` takes ten seconds to find that nothing has changed."""
     found: set[Path] = set()
     fresh = set(filter(Path.exists, (source, source.with_suffix(".pxd"))))
     while fresh:
         found |= fresh
         fresh = set().union(*map(named_in, fresh)) - found
-    return sorted(found)
+    return sorted(map(str, found))
 
 
-class Translation:
-    """The translation of one module to C++, and its place in the cache."""
-
-    def __init__(self, module: Extension) -> None:
-        import Cython
-
-        self.name, self.source = module.name, Path(module.sources[0])
-        self.inputs = inputs_of(self.source)
-        self.target = GENERATED / "cpp" / self.source.with_suffix(".cpp")
-        declarations = (path.with_suffix("").parts for path in self.inputs if path.suffix == ".pxd")
-        self.cimports = {".".join(parts[parts.index("tenure") :]) for parts in declarations}
-        self.cimports.update(LIBRARY_CIMPORT.findall(self.source.read_text("utf-8")))
-        digest = hashlib.sha256(repr((self.name, Cython.__version__, sys.version_info, DIRECTIVES)).encode())
-        for path in self.inputs:
-            if path.suffix != ".hpp":
-                digest.update(hashlib.sha256(path.read_bytes()).digest())
-        self.cached = TRANSLATED / f"{digest.hexdigest()}.cpp"
-
-    def take_from_cache(self) -> bool:
-        """Use an earlier translation of the same inputs. Returns whether there was one."""
-        self.target.parent.mkdir(parents=True, exist_ok=True)
-        if not self.cached.exists():
-            return False
-        replace_file(self.target, self.cached.read_text("utf-8"))
-        return True
-
-    def run(self, context: Context | None = None) -> None:
-        """Translate, with the declarations that `context` has already read."""
-        from Cython.Compiler import Main
-
-        if Main.compile_single(str(self.source), cython_options(self.target), self.name, context=context).num_errors:
-            sys.exit(1)
-        TRANSLATED.mkdir(parents=True, exist_ok=True)
-        replace_file(self.cached, self.target.read_text("utf-8"))
+def module_sources() -> dict[str, Path]:
+    """The `.pyx` files that no other includes, by the dotted name of their module."""
+    found = {}
+    for root in (SOURCES, PROOF_SOURCES):
+        included = set().union(*map(named_in, root.rglob("compiled.pyx")))
+        for source in sorted(set(root.rglob("*.pyx")) - included):
+            found[".".join(source.relative_to(root).with_suffix("").parts)] = source
+    return found
 
 
-def cython_options(target: Path | None = None) -> CompilationOptions:
-    """What Cython is told, for a module whose C++ goes to `target`."""
-    from Cython.Compiler import Main
+def remove_orphans(folder: Path) -> None:
+    """Delete the modules whose sources have moved. They would hide their successors."""
+    names = module_sources()
+    for built in folder.glob("tenure/**/*.so"):
+        if ".".join((*built.relative_to(folder).parent.parts, built.name.partition(".")[0])) not in names:
+            built.unlink()
 
-    return Main.CompilationOptions(
-        cplus=True,
-        include_path=[str(SOURCES), str(PROOF_SOURCES)],
-        compiler_directives=dict(DIRECTIVES),
-        output_file=target and str(target),
+
+def extension(name: str, source: Path) -> Extension:
+    """One module, with the switches of the environment."""
+    chosen = os.environ.get("TENURE_SANITIZE")
+    sanitizer = [*SANITIZERS[chosen], "-fno-omit-frame-pointer"] if chosen else []
+    quick = ["-O0", "-g0"] if os.environ.get("TENURE_QUICK") == "1" else []
+    macros: list[tuple[str, str | None]] = []
+    if name.startswith("tenure._dev.proof."):
+        macros.append(("TENURE_PROOF", "1"))
+    if WITHOUT_EXPIRY_CHECK:
+        macros.append(("TENURE_WITHOUT_EXPIRY_CHECK", "1"))
+    if ABI3:
+        macros.append(("Py_LIMITED_API", "0x{:02X}{:02X}0000".format(*ABI3_VERSION)))
+    return Extension(
+        name,
+        [str(source)],
+        language="c++",
+        include_dirs=[str(SOURCES)],
+        define_macros=macros,
+        extra_compile_args=[*COMPILE, *([] if chosen == "fuzz" else [AT_IMPORT]), *sanitizer, *quick],
+        extra_link_args=["-pthread", *sanitizer],
+        py_limited_api=ABI3,
     )
 
 
-def translate(work: list[Translation]) -> None:
-    """Translate modules in this process and its children. Ends the process if Cython reports an error."""
-    from Cython.Compiler import Main
-
-    gc.disable()  # Cython allocates millions of objects, and each process ends before they matter
-    work[0].run()  # the first module makes Cython load what all others need
-    if len(work) > 1:
-        free_cores = multiprocessing.get_context("fork").Semaphore(jobs() - 1)
-        translate_sharing(work[1:], Main.Context.from_options(cython_options()), set(), free_cores)
+def is_chosen(name: str) -> bool:
+    """Whether TENURE_ONLY asks for this module."""
+    return is_for_tests(name) if ONLY == ("for-tests",) else name.removeprefix("tenure.").startswith(ONLY or "")
 
 
-def translate_sharing(work: list[Translation], context: Context, known: set[str], cores: Semaphore) -> None:
-    """Translate modules that all cimport the declarations `known`, which `context` has read.
+def translate(modules: list[Extension]) -> None:
+    """Replace each module's source by its C++."""
+    from Cython.Build import cythonize
 
-    Most of Cython's time goes into the `.pxd` files, and a translation spoils its context for other modules. So this
-    reads a file once and forks for the modules that need it. No module sees a file that it would not read itself.
-
-    This process has one core. It lends that to one child at a time and sleeps meanwhile. Each further child needs one
-    of the free `cores`. No process waits for a core, so the build goes on even if one was lost with a killed process.
-    """
-    from multiprocessing.connection import wait
-
-    if len(work) == 1:
-        work[0].run(context)
-        return
-    known = known | read_common(work, context, known)
-    waiting = parts_of(work, known)
-    running: list[BaseProcess] = []
-    failed = False
-    while running or waiting:
-        if waiting and (not running or cores.acquire(timeout=0)):
-            arguments = (waiting.pop(0), context, known, cores)
-            running.append(multiprocessing.get_context("fork").Process(target=translate_sharing, args=arguments))
-            running[-1].start()
-            continue
-        wait([child.sentinel for child in running], POLL_S)
-        for child in [child for child in running if not child.is_alive()]:
-            running.remove(child)
-            failed = failed or child.exitcode != 0
-            if running:
-                cores.release()
-    if failed:
-        sys.exit(1)
-
-
-def parts_of(work: list[Translation], known: set[str]) -> list[list[Translation]]:
-    """Divide modules so that those of a part share a declaration beyond `known`, the most used one first."""
-    parts = []
-    while work:
-        most_used = Counter(name for module in work for name in sorted(module.cimports - known)).most_common(1)
-        parts.append([module for module in work if most_used[0][0] in module.cimports] if most_used else work[:1])
-        work = [module for module in work if module not in parts[-1]]
-    return parts
-
-
-def read_common(work: list[Translation], context: Context, known: set[str]) -> set[str]:
-    """Read the declarations that all these modules cimport. Returns their names."""
-    from Cython.Compiler import Errors
-
-    common = set.intersection(*(module.cimports for module in work)) - known
-    Errors.open_listing_file(None)  # errors go to stderr
-    for name in sorted(common):
-        context.find_module(name)
-    if Errors.get_errors_count():
-        sys.exit(1)
-    return common
+    gc.set_threshold(2_000_000)  # Cython allocates millions of objects, and collecting them would take half of its time
+    multiprocessing.set_start_method("fork", force=True)  # its workers must inherit that threshold
+    translated = cythonize(
+        # Without the compiler's flags, so that all kinds of build share the C++.
+        [Extension(module.name, module.sources, language="c++") for module in modules],
+        nthreads=jobs() if jobs() > 1 else 0,
+        build_dir=str(GENERATED / "cpp"),
+        cache=str(TRANSLATED),
+        include_path=[str(SOURCES), str(PROOF_SOURCES)],
+        compiler_directives=DIRECTIVES,
+        quiet=True,
+    )
+    for module, result in zip(modules, translated, strict=True):
+        module.sources = result.sources
 
 
 class Tenure(Distribution):
@@ -442,63 +299,31 @@ class BuildExt(build_ext):
     def run(self) -> None:
         require_linux()
         self.parallel = self.parallel or jobs()
-        if self.inplace:
-            remove_orphans()
-        self.translate_all()
-        self.finished, self.told_s = 0, time.monotonic()
-        self.header_lock = threading.Lock()
-        self.compiled_headers: set[Path] = set()
+        remove_orphans(PACKAGES if self.inplace else Path(self.build_lib))
         super().run()
+        for path in files_for_tests(".py") if ONLY == ("for-tests",) and not self.inplace else ():
+            shutil.copyfile(PACKAGES / path, self.build_lib / path)
 
-    def translate_all(self) -> None:
-        """Give each module its C++ source, and the files whose change makes it out of date."""
-        translations = list(map(Translation, self.extensions))
-        work = [translation for translation in translations if not translation.take_from_cache()]
-        if work:
-            print(f"translating {len(work)} modules to C++", file=sys.stderr, flush=True)
-            # Not a pool: pip runs this file with `exec`, so its functions cannot be pickled.
-            child = multiprocessing.get_context("fork").Process(target=translate, args=(work,))
-            child.start()
-            child.join()
-            if child.exitcode:
-                raise CompileError("Cython has failed; its messages are above")
-        for module, translation in zip(self.extensions, translations, strict=True):
-            module.sources, module.depends = [str(translation.target)], list(map(str, translation.inputs))
+    def build_extensions(self) -> None:
+        """Translate and compile the modules that are out of date."""
+        self.stale = list(filter(self.is_stale, self.extensions))
+        if self.stale:
+            print(f"translating {len(self.stale)} modules to C++", file=sys.stderr, flush=True)
+            translate(self.stale)
+        # The largest come first, so that no core is idle at the end.
+        self.stale.sort(key=lambda module: -Path(module.sources[0]).stat().st_size)
+        everything, self.extensions = self.extensions, self.stale
+        super().build_extensions()
+        self.extensions = everything
 
     def build_extension(self, ext: Extension) -> None:
-        """Compile one module. Now and then a line says how far that is: all of them take minutes."""
-        self.forget_other_flags(ext)
-        if not (self.force or newer_group([*ext.sources, *ext.depends], self.get_ext_fullpath(ext.name), "newer")):
-            return
-        ext.extra_compile_args += self.precompile_header(ext)
+        sys.stderr.write(f"compiling {ext.name} ({self.stale.index(ext) + 1} of {len(self.stale)})\n")
         super().build_extension(ext)
-        self.finished += 1
-        if time.monotonic() > self.told_s + TELL_S:
-            self.told_s = time.monotonic()
-            print(f"compiled {self.finished} of {len(self.extensions)} modules", file=sys.stderr, flush=True)
 
-    def precompile_header(self, ext: Extension) -> list[str]:
-        """Compile the common headers for the first module that needs them. Returns the flags that use the result.
-
-        Every build does this anew, so the result always fits the compiler, the interpreter and the flags.
-        """
-        folders = Path(*ext.name.split(".")).parents
-        source = next(filter(Path.exists, (SOURCES / folder / PRECOMPILED for folder in folders)))
-        header = Path(self.build_temp) / source
-        with self.header_lock:
-            if header not in self.compiled_headers:
-                header.parent.mkdir(parents=True, exist_ok=True)
-                shutil.copy2(source, header)
-                macros = [macro for macro in ext.define_macros if not macro[0].startswith("TENURE_")]
-                command = [
-                    *self.compiler.compiler_so_cxx,
-                    *(f"-D{name}={value}" for name, value in macros),
-                    *(f"-I{folder}" for folder in (*ext.include_dirs, *self.include_dirs)),
-                    *(flag for flag in ext.extra_compile_args if flag != LITTLE_OPTIMIZATION),
-                ]
-                subprocess.run([*command, "-x", "c++-header", "-c", header, "-o", f"{header}.gch"], check=True)
-                self.compiled_headers.add(header)
-        return ["-include", str(header), "-fpch-preprocess"]  # ccache needs the last one
+    def is_stale(self, module: Extension) -> bool:
+        self.forget_other_flags(module)
+        module.depends = inputs_of(Path(module.sources[0]))
+        return self.force or newer_group(module.depends, self.get_ext_fullpath(module.name))
 
     def forget_other_flags(self, ext: Extension) -> None:
         """A module that was compiled in another way is not up to date, as one without optimization."""
@@ -525,6 +350,11 @@ class BuildPy(build_py):
             for target, text in self.stubs_of_moved_modules().items():
                 target.parent.mkdir(parents=True, exist_ok=True)
                 target.write_text(text)
+
+    def find_package_modules(self, package: str, package_dir: str) -> list[tuple[str, str, str]]:
+        left_out = files_for_tests(".py") if "bdist_wheel" in self.distribution.command_obj else []
+        modules = super().find_package_modules(package, package_dir)
+        return [module for module in modules if Path(module[2]).relative_to(PACKAGES) not in left_out]
 
     def get_outputs(self, include_bytecode: bool = True) -> list[str]:
         outputs: list[str] = super().get_outputs(include_bytecode)
@@ -556,7 +386,9 @@ class BDistWheel(bdist_wheel):
 
     def run(self) -> None:
         whole = self.distribution
-        whole.exclude_package_data = stubs_for_tests(extensions())
+        whole.exclude_package_data = {}
+        for stub in files_for_tests(".pyi"):
+            whole.exclude_package_data.setdefault(".".join(stub.parent.parts), []).append(stub.name)
         whole.ext_modules = [module for module in whole.ext_modules if not is_for_tests(module.name)]
         for module in whole.ext_modules:
             module.extra_link_args.append("-Wl,--strip-all")
@@ -572,9 +404,10 @@ if ABI3 and (sys.version_info < ABI3_VERSION or sysconfig.get_config_var("Py_GIL
 if __name__ == "__main__":
     os.chdir(ROOT)
     generate_proof_sources()
+    sources = {} if CLIENT_ONLY else module_sources()
     setup(
         distclass=Tenure,
         cmdclass={"bdist_wheel": BDistWheel, "build_ext": BuildExt, "build_py": BuildPy},
-        ext_modules=[] if CLIENT_ONLY else extensions(),
+        ext_modules=[extension(name, source) for name, source in sources.items() if is_chosen(name)],
         options={"bdist_wheel": {"py_limited_api": ABI3_TAG}} if ABI3 else {},
     )

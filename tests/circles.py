@@ -1,7 +1,8 @@
-"""Finds import cycles among compiled modules (`cimport`, their own `.pxd`) and Python modules.
+"""Finds import cycles among compiled files (`cimport`, their own `.pxd`) and Python modules.
 
-`make lint` runs it. Every import counts, also one inside a function or only for annotations. To understand one module
-of a cycle, a reader has to know them all.
+`make lint` runs it. Every import counts, also one inside a function or only for annotations. The files that one module
+includes do not import each other, so there a file needs the one that defines a name it uses. To understand one file of
+a cycle, a reader has to know them all.
 """
 
 from __future__ import annotations
@@ -11,7 +12,8 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from tests.harness.compiled_sources import PACKAGES, SOURCES, imported_names, module_name
+from tests.harness.compiled_sources import PACKAGES, SOURCES, imported_names, module_name, parts_of
+from tests.harness.folder_names import needs_among
 
 
 def python_name(path: Path, root: Path) -> str:
@@ -34,10 +36,17 @@ def module_of(name: str, modules: Iterable[str]) -> str | None:
 
 
 def uses(sources: Path = SOURCES, packages: Path = PACKAGES) -> dict[str, set[str]]:
-    """Maps each module to the modules that it imports."""
+    """Maps each module to the modules that it imports. An included file counts as one, named `MODULE:FILE`."""
     names: dict[str, set[str]] = {}
+    labels: dict[Path, str] = {}
+    for whole in sources.rglob("compiled.pyx"):
+        parts = parts_of(whole)
+        labels |= {part: f"{module_name(whole, sources)}:{part.stem}" for part in parts}
+        names[module_name(whole, sources)] = {labels[part] for part in parts}
+        for part, needed in needs_among(parts).items():
+            names.setdefault(labels[part], set()).update(map(labels.get, needed))
     for path in sources.rglob("*.p[yx][xd]"):
-        names.setdefault(module_name(path, sources), set()).update(imported_names(path))
+        names.setdefault(labels.get(path) or module_name(path, sources), set()).update(imported_names(path))
     for path in packages.rglob("*.py"):
         names.setdefault(python_name(path, packages), set()).update(python_imports(path))
     return {

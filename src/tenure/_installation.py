@@ -21,7 +21,7 @@ NO_CORE = (
 def has_compiled_core() -> bool:
     """Whether the compiled modules are installed. None of them is loaded."""
     try:
-        return find_spec("tenure._store.machine") is not None
+        return find_spec("tenure._store.compiled") is not None
     except ModuleNotFoundError:
         return False
 

@@ -18,7 +18,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 RELEASES = ROOT / "tests" / "releases.txt"
 PREVIOUS = ROOT / "build" / "previous"
-WHAT_A_MEMBER_RUNS = "_core,_host,_kv,_net,_raft,_redis,_storage,_store,_dev.file_faults"  # _kv: of the first release
+# _kv: of the first release. The faults of files are `_dev.file_faults` up to fb06f1ce, and then in `_dev.compiled`.
+WHAT_A_MEMBER_RUNS = "_core,_host,_kv,_net,_raft,_redis,_storage,_store,_dev.file_faults,_dev.compiled,_dev.raft"
 WHAT_COMMANDS_NEED = "_dynamodb,_dev.proof,_proof"  # _proof: its name in earlier releases
 
 

@@ -30,7 +30,7 @@ def test_nothing_unguarded_is_installed_or_packaged(command: list[str], tmp_path
     refused = subprocess.run(
         [sys.executable, "setup.py", "--quiet", *command],
         cwd=ROOT,
-        env={**os.environ, **same_version(), "TENURE_WITHOUT_EXPIRY_CHECK": "1", "TENURE_ONLY": "_core.fence"},
+        env={**os.environ, **same_version(), "TENURE_WITHOUT_EXPIRY_CHECK": "1", "TENURE_ONLY": "_core"},
         capture_output=True,
         text=True,
         check=False,

@@ -17,7 +17,8 @@ import sys
 import sysconfig
 from pathlib import Path
 
-from tests.harness.compiled_sources import same_version
+from tests.harness.compiled_sources import compiled_modules, same_version
+from tests.harness.generated_cpp import generated_file
 
 ROOT = Path(__file__).resolve().parents[2]
 UNGUARDED = ROOT / "build" / "unguarded"
@@ -48,12 +49,11 @@ def headers_that_check_expiry() -> set[str]:
 def modules_that_check_expiry() -> list[str]:
     """Names below `tenure.`, from the C++ that Cython made of them."""
     headers = headers_that_check_expiry()
-    generated = ROOT / "build" / "cython" / "cpp" / "cython" / "tenure"
     return [
-        ".".join(path.relative_to(generated).with_suffix("").parts)
-        for path in sorted(generated.rglob("*.cpp"))
-        if not path.is_relative_to(generated / "_dev")
-        and (CHECK.search(text := path.read_text()) or headers.intersection(LEAF.findall(text)))
+        name.removeprefix("tenure.")
+        for name in compiled_modules()
+        if not name.startswith("tenure._dev.")
+        and (CHECK.search(text := generated_file(name).read_text()) or headers.intersection(LEAF.findall(text)))
     ]
 
 
@@ -76,7 +76,7 @@ def unguarded_packages() -> Path:
             ignore=shutil.ignore_patterns("__pycache__", "*.pyi"),
         )
         modules = modules_that_check_expiry()
-        assert "_core.fence" in modules
+        assert "_core.compiled" in modules
         suffix = sysconfig.get_config_var("EXT_SUFFIX")
         for name in modules:  # a guarded copy must not stand in for one that failed to build
             folder.joinpath("tenure", *name.split(".")).with_suffix(suffix).unlink(missing_ok=True)

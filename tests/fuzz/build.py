@@ -59,7 +59,7 @@ def modules_under_test() -> list[str]:
     """The targets, and every compiled module that they import or cimport, directly or indirectly."""
     modules = compiled_modules()
     needed: set[str] = set()
-    fresh = {"tenure._dev.fuzz.targets"}
+    fresh = {"tenure._dev.fuzz.compiled"}
     while fresh:
         needed |= fresh
         files = set().union(*(dependencies(modules[name]) for name in fresh))

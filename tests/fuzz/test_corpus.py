@@ -82,7 +82,7 @@ def test_every_command_has_a_seed(made):
 def test_the_fuzzer_has_the_commands_without_the_imports_of_other_tests():
     program = r"from tenure._dev.fuzz import targets; assert targets.run('redis', bytes(10) + b'SADD s a\n') == 1"
     subprocess.run([sys.executable, "-c", program], check=True)
-    assert "tenure._redis.commands.sets" in modules_under_test()
+    assert "tenure._redis.commands.compiled" in modules_under_test()
 
 
 @pytest.mark.parametrize(

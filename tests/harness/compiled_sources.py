@@ -19,13 +19,13 @@ PACKAGES = ROOT / "src"
 
 FROM_IMPORT = re.compile(r"^[ \t]*from[ \t]+([\w.]+)[ \t]+(c?)import[ \t]+(\([^)]*\)|[^\n#]+)", re.MULTILINE)
 PLAIN_IMPORT = re.compile(r"^[ \t]*(c?)import[ \t]+([\w., \t]+)", re.MULTILINE)
-INCLUDE = re.compile(r"""(?:#\s*include|cdef extern from|^include)\s+["'](tenure/[^"']+)["']""", re.MULTILINE)
+INCLUDE = re.compile(r"""(?:#\s*include|cdef extern from)\s+["'](tenure/[^"']+)["']""")
+PART = re.compile(r'^include "([^"]+)"', re.MULTILINE)
 
-
-# Modules of the host that `setup.py` compiles again under another name, outside `cython/`.
-HOST_COPIES = {"tenure._dev.proof.evaluator": "tenure._host.requests.evaluator"} | {
-    f"tenure._dev.forwarding.{name}": f"tenure._host.requests.{name}"
-    for name in ("evaluator", "forwarder", "peer_requests")
+# Parts of the host that `setup.py` compiles again under another name, outside `cython/`.
+HOST_COPIES = {
+    "tenure._dev.proof.evaluator": "tenure._host.requests.evaluator",
+    "tenure._dev.forwarding.compiled": "tenure._host.requests.compiled",
 }
 
 
@@ -40,15 +40,24 @@ def module_name(source: Path, root: Path = SOURCES) -> str:
     return ".".join(source.relative_to(root).with_suffix("").parts)
 
 
+@functools.cache
+def parts_of(source: Path) -> list[Path]:
+    """The files that a module is joined from, in their order: those of its `.pxd`, and then those of its `.pyx`."""
+    tables = filter(Path.exists, (source.with_suffix(".pxd"), source.with_suffix(".pyx")))
+    return [source.with_name(name) for table in tables for name in PART.findall(table.read_text())]
+
+
 def compiled_modules() -> dict[str, Path]:
     """The main source of every module that `setup.py` builds, proof copies included, by dotted name."""
-    found = {module_name(source): source for source in sorted(SOURCES.rglob("*.pyx"))}
+    parts = {part for source in SOURCES.rglob("compiled.pyx") for part in parts_of(source)}
+    sources = {module_name(source): source for source in sorted(SOURCES.rglob("*.pyx"))}
+    found = {name: source for name, source in sources.items() if source not in parts}
     copies = {
         f"tenure._dev.proof.raft.{source.stem}": source
         for name, source in found.items()
         if name.startswith(("tenure._raft.", "tenure._dev.raft."))
     }
-    return found | copies | {copy: found[original] for copy, original in HOST_COPIES.items()}
+    return found | copies | {copy: sources[original] for copy, original in HOST_COPIES.items()}
 
 
 def imported_names(source: Path, *, when_compiled: bool = False) -> Iterator[str]:
@@ -72,10 +81,11 @@ def imported_names(source: Path, *, when_compiled: bool = False) -> Iterator[str
                 yield words[0]
 
 
-@functools.cache  # hundreds of modules name the same files
+@functools.cache  # many modules name the same files
 def named_in(source: Path) -> frozenset[Path]:
-    """The declarations and headers of ours that `source` itself names."""
-    found = [SOURCES / name for name in INCLUDE.findall(source.read_text())]
+    """The files of ours that `source` itself cimports or includes."""
+    text = source.read_text()
+    found = [*(SOURCES / name for name in INCLUDE.findall(text)), *map(source.with_name, PART.findall(text))]
     if source.suffix == ".pyx":
         found.append(source.with_suffix(".pxd"))
     if source.suffix != ".hpp":
@@ -114,7 +124,9 @@ def problem_with(name: str, source: Path, package_folder: Path) -> str | None:
     if package_folder != PACKAGES / "tenure":
         return None  # an installed or instrumented copy: its age says nothing about these sources
     built_ns = built.stat().st_mtime_ns
-    newer = sorted(str(path.relative_to(ROOT)) for path in dependencies(source) if path.stat().st_mtime_ns > built_ns)
+    # A copy of the host's code has stand-ins for what its original takes from other folders.
+    inputs = (path for path in dependencies(source) if name not in HOST_COPIES or path.parent == source.parent)
+    newer = sorted(str(path.relative_to(ROOT)) for path in inputs if path.stat().st_mtime_ns > built_ns)
     return f"{name} is older than {', '.join(newer)}" if newer else None
 
 
@@ -128,10 +140,10 @@ def same_version() -> dict[str, str]:
     return {"SETUPTOOLS_SCM_PRETEND_VERSION": __version__}
 
 
-def has_stub(name: str) -> bool:
-    """Whether the module exposes anything to Python, judging by its stub."""
-    return PACKAGES.joinpath(*name.split(".")).with_suffix(".pyi").exists()
+def stubbed_modules() -> list[str]:
+    """The modules through which Python imports compiled code. Each has a stub."""
+    return sorted(module_name(stub, PACKAGES) for stub in PACKAGES.rglob("*.pyi"))
 
 
 if __name__ == "__main__":
-    print(*filter(has_stub, compiled_modules()))  # for `make lint`, which compares them with their stubs
+    print(*stubbed_modules())  # for `make lint`, which compares them with their stubs

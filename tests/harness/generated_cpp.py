@@ -2,16 +2,18 @@
 
 "Runs without the GIL" and "builds nothing but its result" are promises about generated code, so tests check that code:
 
-    body = function_body(generated_file("tenure._core.fence"), "try_lease_read")
+    body = function_body(generated_file("tenure._core.fence"), "Fence.try_lease_read")
     assert python_calls(body) <= {"__Pyx_PyLong_From_int64_t"}
 """
 
 from __future__ import annotations
 
+import functools
 import re
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.harness.compiled_sources import ROOT, compiled_modules
+
 GENERATED = ROOT / "build" / "cython" / "cpp"
 
 # Expand to nothing, or to counting a reference, without a call: no allocation, no lookup, no GIL hand-over.
@@ -40,28 +42,36 @@ CALL = re.compile(r"\b(_?Py[A-Z_]\w*|__Pyx_\w+)\s*\(")
 COMMENT_OR_STRING = re.compile(r'/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"', re.DOTALL)
 
 
-def generated_file(module: str) -> Path:
-    """The newest C++ file generated for a module such as `tenure._core.fence`."""
-    found = list(GENERATED.rglob("/".join(module.split(".")) + ".cpp"))
-    if not found:
-        raise FileNotFoundError(f"no generated C++ of {module} under {GENERATED}: build in place first")
-    return max(found, key=lambda path: path.stat().st_mtime)
+def generated_file(name: str) -> Path:
+    """The C++ of a module, or of the module that includes a file such as `tenure._core.fence`."""
+    module = name if name in compiled_modules() else f"{name.rpartition('.')[0]}.compiled"
+    for root in (GENERATED / "cython", GENERATED / "build" / "cython" / "proof"):
+        if (path := root.joinpath(*module.split(".")).with_suffix(".cpp")).exists():
+            return path
+    raise FileNotFoundError(f"no generated C++ of {name} under {GENERATED}: build in place first")
+
+
+@functools.lru_cache(maxsize=2)  # a file has megabytes, and a test asks for several of its functions
+def code_of(path: Path) -> str:
+    return COMMENT_OR_STRING.sub(" ", path.read_text())
 
 
 def function_body(path: Path, name: str) -> str:
     """The body of the function `name`, without comments and strings.
 
-    `name` is the name in the Cython source: of a method or `def` function (its implementation `__pyx_pf_`, not the
-    argument parser), or of a `cdef` function (`__pyx_f_`).
+    `name` is the name in the Cython source: of a `def` function or `Class.method` (its implementation `__pyx_pf_`, not
+    the argument parser), or of a `cdef` function (`__pyx_f_`).
     """
-    text = COMMENT_OR_STRING.sub(" ", path.read_text())
+    text = code_of(path)
+    *classes, function = name.split(".")
     parts = path.with_suffix("").parts
     module = parts[len(parts) - 1 - parts[::-1].index("tenure") :]
     # Cython mangles a name as length and text of each package and class, with a running number before a method's name
-    mangled = "".join(f"{len(part)}{part}_" for part in module)
-    head_of = rf"^[\w \t*&:<>,]*\b__pyx_(?:pf|f)_{mangled}(?:\d+[A-Z]\w*?_)?\d*{re.escape(name)}\s*\("
+    mangled = "".join(f"{len(part)}{part}_" for part in (*module, *classes))
     bodies = []
-    for head in re.finditer(head_of, text, re.MULTILINE):
+    for head in re.finditer(rf"__pyx_(?:pf|f)_{mangled}\d*{re.escape(function)}\s*\(", text):
+        if not text.startswith("static ", text.rfind("\n", 0, head.start()) + 1):
+            continue  # a call
         parameters_end = _matching(text, head.end() - 1, "()")
         rest = re.compile(r"\s*(noexcept)?\s*\{").match(text, parameters_end + 1)
         if rest:

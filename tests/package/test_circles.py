@@ -41,3 +41,33 @@ def test_a_circle_may_close_within_a_function_or_for_an_annotation(house):
 
 def test_compiled_and_python_modules_form_one(house):
     assert house(a_pyx="import tenure.b", b_py="import tenure.a") == {("tenure.a", "tenure.b")}
+
+
+def joined(*names):
+    return "\n".join(f'include "{name}.pyx"' for name in names)
+
+
+def test_files_of_one_module_form_a_circle_by_the_names_that_they_use(house):
+    found = house(
+        compiled_pyx=joined("disk", "log"),
+        disk_pyx="cdef void disk_sync() noexcept nogil:\n    log_flush()",
+        log_pyx="cdef void log_flush() noexcept nogil:\n    disk_sync()",
+    )
+    assert found == {("tenure.compiled:disk", "tenure.compiled:log")}
+
+
+def test_a_local_name_or_a_field_needs_no_other_file(house):
+    disk = "cdef struct Disk:\n    int flush\n\n"
+    disk += "cdef int size(Disk* d, int log):\n    cdef int end = d.flush\n    return log + end"
+    log = "cdef int flush, end\n\ncdef int log(Disk* d):\n    return size(d, 0)"
+    assert house(compiled_pyx=joined("disk", "log"), disk_pyx=disk, log_pyx=log) == set()
+
+
+def test_a_circle_of_modules_may_pass_through_different_files(house):
+    found = house(
+        compiled_pyx=joined("disk", "log"),
+        disk_pyx="from tenure.errors import Full",
+        log_pyx="",
+        errors_py="from tenure.compiled import Log",
+    )
+    assert found == {("tenure.compiled", "tenure.compiled:disk", "tenure.errors")}

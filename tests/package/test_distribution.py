@@ -12,13 +12,20 @@ from importlib import metadata
 from pathlib import Path, PurePosixPath
 
 import pytest
-from tests.harness.compiled_sources import PACKAGES, ROOT, compiled_modules, has_stub, imported_names, original_of
+from tests.harness.compiled_sources import PACKAGES, ROOT, SOURCES, compiled_modules, imported_names, parts_of
 from tests.harness.waiting import HANG_S
 
-# Nothing in the package imports the first: `capi.hpp` does, in other people's modules. The second one is imported where
-# an environment variable of the tests asks for it.
-NOBODY_SAYS_SO = {"tenure._core.capsule"}
-FOR_TESTS = {PACKAGES / "tenure" / "_dev" / name for name in ("forwarding", "fuzz", "raft")}
+DEVELOPMENT = PACKAGES / "tenure" / "_dev"
+
+
+def shipped(pattern):
+    """The package's files, without those of `_dev` that only tests import."""
+    for_the_simulator = {
+        DEVELOPMENT / "__init__.py",
+        DEVELOPMENT / "proof/raft/__init__.py",
+        *DEVELOPMENT.glob("proof/*"),
+    }
+    return [path for path in PACKAGES.rglob(pattern) if DEVELOPMENT not in path.parents or path in for_the_simulator]
 
 
 def imported_by_python(path):
@@ -33,16 +40,14 @@ def imported_by_python(path):
 def modules_of_the_product():
     """The compiled modules that the Python ones import, and those that they need."""
     every = compiled_modules()
-    python = [path for path in (PACKAGES / "tenure").rglob("*.py") if path.parent not in FOR_TESTS]
-    waiting = [name for path in python for name in imported_by_python(path) if name in every]
-    waiting.extend(NOBODY_SAYS_SO)
+    waiting = [name for path in shipped("*.py") for name in imported_by_python(path) if name in every]
     found = set()
     while waiting:
         module = waiting.pop()
         if module in found:
             continue
         found.add(module)
-        for path in (every[module], every[module].with_suffix(".pxd")):
+        for path in (every[module], every[module].with_suffix(".pxd"), *parts_of(every[module])):
             for name in imported_names(path) if path.exists() else ():
                 if module.startswith("tenure._dev.proof.raft."):
                     name = name.replace("tenure._raft.", "tenure._dev.proof.raft.")
@@ -58,18 +63,16 @@ def test_the_wheel_has_the_product_with_its_types_and_neither_sources_nor_what_o
     expected = {name.replace(".", "/") for name in modules_of_the_product()}
     assert libraries.keys() == expected, "`is_for_tests` in setup.py says what a wheel leaves out"
     assert [name for name, content in libraries.items() if b".debug_info" in content or b".symtab" in content] == []
-    compiled = {name.replace(".", "/") for name in compiled_modules()}
-    assert {name.removesuffix(".pyi") for name in names if name.endswith(".pyi")} & compiled == {
-        name for name in expected if has_stub(name.replace("/", "."))
+    assert names >= {str(path.relative_to(PACKAGES)) for path in shipped("*.pyi")}
+    assert {name for name in names if name.startswith("tenure/_dev/") and name.endswith(".pyi")} == {
+        str(path.relative_to(PACKAGES)) for path in DEVELOPMENT.glob("proof/*.pyi")
     }
     assert "tenure/py.typed" in names
     assert names >= {str(path.relative_to(PACKAGES)) for path in (PACKAGES / "tenure/admin/static").iterdir()}
     assert {PurePosixPath(name).suffix for name in names} & {".pyx", ".cpp", ".c"} == set()
     # of the declarations, only the public interface
     assert {name for name in names if name.endswith((".pxd", ".hpp"))} <= {"tenure/capi.pxd", "tenure/capi.hpp"}
-    python_sources = {
-        str(path.relative_to(PACKAGES)) for path in PACKAGES.rglob("*.py") if path.parent not in FOR_TESTS
-    }
+    python_sources = {str(path.relative_to(PACKAGES)) for path in shipped("*.py")}
     assert {name for name in names if name.endswith(".py")} == python_sources
     assert any(name.endswith("licenses/LICENSE") for name in names)
 
@@ -79,9 +82,7 @@ def test_the_source_distribution_has_what_a_build_and_a_test_run_need(distributi
     with tarfile.open(sdist) as archive:
         names = {name.partition("/")[2] for name in archive.getnames()}
     assert names >= {"setup.py", "pyproject.toml", "LICENSE", "README.md", "tests/conftest.py", "src/tenure/py.typed"}
-    copies = {name for name in compiled_modules() if original_of(name) != name}
-    sources = {f"cython/{name.replace('.', '/')}.pyx" for name in compiled_modules().keys() - copies}
-    assert names >= sources
+    assert names >= {str(path.relative_to(ROOT)) for path in SOURCES.rglob("*.[ph][yxp][xdp]")}
     drivers = {str(path.relative_to(ROOT)) for path in (ROOT / "tests").rglob("*.cpp")}
     assert {name for name in names if name.endswith((".so", ".cpp", ".pyc")) or name.startswith("build/")} == drivers
 
@@ -194,7 +195,7 @@ def test_it_builds_where_processes_are_not_forked(tmp_path):
     (tmp_path / "sitecustomize.py").write_text("import multiprocessing as m; m.set_start_method('forkserver')\n")
     variables = {name: value for name, value in os.environ.items() if name != "CYTHON_CACHE_DIR"} | {
         "PYTHONPATH": str(tmp_path), "SETUPTOOLS_SCM_PRETEND_VERSION": "1.0",
-        "TENURE_ONLY": "_core.clock,_core.wakeup", "TENURE_QUICK": "1", "TENURE_JOBS": "2",
+        "TENURE_ONLY": "_dev.proof.model_rules,_dev.proof.world", "TENURE_QUICK": "1", "TENURE_JOBS": "2",
     }  # fmt: skip
     done = subprocess.run(
         [sys.executable, "setup.py", "--quiet", "build_ext", "--inplace"],

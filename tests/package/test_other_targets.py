@@ -20,7 +20,7 @@ from pathlib import Path
 
 import pytest
 from tests.harness.compiled_sources import ROOT, SOURCES, compiled_modules, dependencies
-from tests.harness.generated_cpp import GENERATED
+from tests.harness.generated_cpp import generated_file
 
 pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(1800)]
 
@@ -40,17 +40,15 @@ def require(*programs):
         pytest.skip(f"needs {' and '.join(missing)}: apt-get install g++-aarch64-linux-gnu qemu-user")
 
 
-def complaints(compiler, flags, sources, folder):
+def complaints(compiler, flags, sources):
     """What the compiler reports for these files, with the flags of the build."""
     build = runpy.run_path(str(ROOT / "setup.py"))
     includes = [SOURCES, ROOT / build["PROOF_SOURCES"], sysconfig.get_path("include")]
     command = [compiler, *build["COMPILE"], "-O0", *flags, *(f"-I{one}" for one in includes)]
-    header = shutil.copy(SOURCES / build["PRECOMPILED"], folder)
-    subprocess.run([*command, "-x", "c++-header", header], check=True)
 
     def check(source):
         proof = ["-DTENURE_PROOF=1"] if "/_dev/proof/" in str(source) else []
-        arguments = [*command, *proof, "-include", header, "-fsyntax-only", source]
+        arguments = [*command, *proof, "-fsyntax-only", source]
         done = subprocess.run(arguments, capture_output=True, text=True, check=False)
         return done.stderr if done.returncode else ""
 
@@ -69,31 +67,24 @@ def sources_that_cover_our_cpp():
 
 
 def generated_files(is_chosen):
-    """The generated file of each module whose source is chosen, and none that an earlier build has left."""
-    names = [name for name, source in compiled_modules().items() if is_chosen(source)]
-    roots = (GENERATED / "cython", GENERATED / "build" / "cython" / "proof")
-    found = [
-        path
-        for name in names
-        for root in roots
-        if (path := root.joinpath(*name.split(".")).with_suffix(".cpp")).exists()
-    ]
-    assert len(found) == len(names) > 0, "build in place first"
+    """The generated file of each module whose source is chosen."""
+    found = [generated_file(name) for name, source in compiled_modules().items() if is_chosen(source)]
+    assert found
     return found
 
 
 @needs_the_gil
 @in_two_parts
-def test_every_module_compiles_for_the_stable_abi(tmp_path, is_exposed):
+def test_every_module_compiles_for_the_stable_abi(is_exposed):
     sources = generated_files(lambda source: uses_python_api(source) == is_exposed)
-    assert complaints("g++", [STABLE_ABI], sources, tmp_path) == ""
+    assert complaints("g++", [STABLE_ABI], sources) == ""
 
 
 @needs_the_gil
 def test_a_macro_outside_the_stable_abi_is_found(tmp_path):
     source = tmp_path / "planted.cpp"
-    source.write_text("Py_ssize_t size_of(PyObject* bytes) { return PyBytes_GET_SIZE(bytes); }\n")
-    assert "PyBytes_GET_SIZE" in complaints("g++", [STABLE_ABI], [source], tmp_path)
+    source.write_text("#include <Python.h>\nPy_ssize_t size_of(PyObject* bytes) { return PyBytes_GET_SIZE(bytes); }\n")
+    assert "PyBytes_GET_SIZE" in complaints("g++", [STABLE_ABI], [source])
 
 
 @in_two_parts
@@ -108,7 +99,7 @@ def test_every_module_compiles_for_aarch64(tmp_path, is_exposed):
         flags.append(f"-I{tmp_path}")
     exposed = sources_that_cover_our_cpp()
     sources = generated_files(lambda source: (source in exposed) == is_exposed)
-    assert complaints(CROSS_COMPILER, flags, sources, tmp_path) == ""
+    assert complaints(CROSS_COMPILER, flags, sources) == ""
 
 
 def test_aarch64_uses_the_crc_instruction_where_the_processor_has_it(tmp_path):

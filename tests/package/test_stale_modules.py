@@ -13,12 +13,14 @@ from tests.harness.compiled_sources import ROOT, built_module, compiled_modules,
 
 @pytest.fixture
 def tree(tmp_path, monkeypatch):
-    """A source root and a package of one module, `tenure._core.word`, with a header; returns the built library."""
+    """A source root and a package with one built module, which includes `word.pyx`."""
     monkeypatch.setattr(compiled_sources, "ROOT", tmp_path)
     monkeypatch.setattr(compiled_sources, "SOURCES", tmp_path / "cython")
     monkeypatch.setattr(compiled_sources, "PACKAGES", tmp_path / "src")
     sources = tmp_path / "cython" / "tenure" / "_core"
     sources.mkdir(parents=True)
+    (sources / "compiled.pyx").write_text('include "word.pyx"\n')
+    (sources / "compiled.pxd").write_text('include "word.pxd"\n')
     (sources / "word.pyx").write_text("from tenure._core.clock cimport clock_now_ns\n")
     (sources / "word.pxd").write_text('cdef extern from "tenure/_core/word.hpp" nogil:\n    pass\n')
     (sources / "word.hpp").write_text('#include "tenure/_core/bits.hpp"\n')
@@ -35,21 +37,23 @@ def tree(tmp_path, monkeypatch):
 
 
 def built_module_path(root: Path) -> Path:
-    return root / "src" / "tenure" / "_core" / ("word" + importlib.machinery.EXTENSION_SUFFIXES[0])
+    return root / "src" / "tenure" / "_core" / ("compiled" + importlib.machinery.EXTENSION_SUFFIXES[0])
 
 
 def problem(root: Path):
-    return problem_with("tenure._core.word", root / "cython/tenure/_core/word.pyx", root / "src/tenure")
+    return problem_with("tenure._core.compiled", root / "cython/tenure/_core/compiled.pyx", root / "src/tenure")
 
 
 def test_a_module_younger_than_its_sources_is_no_problem(tree):
     assert problem(tree) is None
 
 
-@pytest.mark.parametrize("name", ["word.pyx", "word.pxd", "word.hpp", "bits.hpp", "clock.pxd"])
+@pytest.mark.parametrize(
+    "name", ["compiled.pyx", "compiled.pxd", "word.pyx", "word.pxd", "word.hpp", "bits.hpp", "clock.pxd"]
+)
 def test_a_touched_source_makes_its_module_stale(tree, name):
     os.utime(tree / "cython/tenure/_core" / name, (3000, 3000))
-    assert problem(tree) == f"tenure._core.word is older than cython/tenure/_core/{name}"
+    assert problem(tree) == f"tenure._core.compiled is older than cython/tenure/_core/{name}"
 
 
 def test_a_source_the_module_does_not_use_does_not_matter(tree):
@@ -59,7 +63,7 @@ def test_a_source_the_module_does_not_use_does_not_matter(tree):
 
 def test_a_missing_module_is_named(tree):
     built_module_path(tree).unlink()
-    assert problem(tree) == "tenure._core.word is not built for this interpreter"
+    assert problem(tree) == "tenure._core.compiled is not built for this interpreter"
 
 
 def test_a_run_over_a_missing_module_stops_and_names_the_command(tmp_path):
@@ -76,17 +80,17 @@ def test_a_run_over_a_missing_module_stops_and_names_the_command(tmp_path):
         timeout=60,
     )
     assert result.returncode == 3
-    assert "tenure._core.lease is not built for this interpreter" in result.stdout + result.stderr
+    assert "tenure._core.compiled is not built for this interpreter" in result.stdout + result.stderr
     assert "make build" in result.stdout + result.stderr
 
 
-def test_the_real_lease_module_depends_on_the_clock():
-    source = compiled_modules()["tenure._core.lease"]
+def test_the_real_core_depends_on_its_parts_and_their_headers():
+    source = compiled_modules()["tenure._core.compiled"]
     assert {path.name for path in dependencies(source)} >= {"lease.pyx", "lease.pxd", "lease.hpp", "clock.pxd"}
 
 
 def test_this_run_uses_modules_that_exist():
-    import tenure._core.lease as lease
+    import tenure._core.compiled as core
 
-    folder = Path(lease.__file__).parent.parent
-    assert built_module("tenure._core.lease", folder) == Path(lease.__file__)
+    folder = Path(core.__file__).parent.parent
+    assert built_module("tenure._core.compiled", folder) == Path(core.__file__)

@@ -1,21 +1,26 @@
-"""A compiled module has a stub where Python sees something of it, and only there."""
+"""What compiled code offers to Python has a stub, and Python imports it through that stub's module."""
 
 from __future__ import annotations
 
 import importlib
 
-from tests.harness.compiled_sources import compiled_modules, has_stub
+from tests.circles import python_imports
+from tests.harness.compiled_sources import PACKAGES, compiled_modules, stubbed_modules
 
 
-def public_callables(name: str) -> list[str]:
-    return [
-        key
+def test_every_function_and_class_for_python_belongs_to_a_module_with_a_stub():
+    typed = {id(value) for name in stubbed_modules() for value in vars(importlib.import_module(name)).values()}
+    offered = {
+        f"{name}.{key}": value
+        for name in compiled_modules()
         for key, value in vars(importlib.import_module(name)).items()
         if callable(value) and getattr(value, "__module__", None) == name and not key.startswith("_")
-    ]
+    }
+    assert len(offered) > 100
+    assert [name for name, value in offered.items() if id(value) not in typed] == []
 
 
-def test_a_module_without_a_stub_has_nothing_for_python():
-    without_stub = [name for name in compiled_modules() if not has_stub(name)]
-    assert without_stub
-    assert {name: found for name in without_stub if (found := public_callables(name))} == {}
+def test_only_a_module_with_a_stub_imports_a_folders_module():
+    users = [path for path in PACKAGES.rglob("*.py") if any(".compiled" in name for name in python_imports(path))]
+    assert users
+    assert [path for path in users if not path.with_suffix(".pyi").exists()] == []

@@ -14,36 +14,30 @@ cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
-
-from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
-
 from libc.string cimport memset
+from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 
 cimport tenure.capi as capi
 from tenure._core.blob cimport Blob, blob_release, blob_retain
-from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
+from tenure._core.compiled cimport (
+    Fence, StateMachine, clock_monotonic_ns, clock_now_ns, fence, loop_wakeup_arm, loop_wakeup_disarm, loop_wakeup_drain,
+    loop_wakeup_open, queue_open, queue_pop_batch, queue_size,
+)
 from tenure._core.evaluation cimport EVALUATION_DONE, MAX_TOGETHER, Committed
-from tenure._core.fence cimport Fence, fence
 from tenure._core.posix cimport (
-    EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLLIN, close, epoll_create1, epoll_ctl, epoll_event, epoll_wait,
+    EPOLLIN, EPOLL_CLOEXEC, EPOLL_CTL_ADD, close, epoll_create1, epoll_ctl, epoll_event, epoll_wait,
 )
-from tenure._core.queue cimport queue_open, queue_pop_batch, queue_size
-from tenure._core.state_machine cimport StateMachine
 from tenure._core.vec cimport Vec
-from tenure._core.wakeup cimport (
-    loop_wakeup_arm, loop_wakeup_disarm, loop_wakeup_drain, loop_wakeup_open,
-)
-from tenure._host.host_state cimport Host
-from tenure._host.python.host_core cimport HostCore
-from tenure._host.state.waiter cimport (
+from tenure._host.compiled cimport SUBMIT_PROPOSE, SUBMIT_READ, Host, Submission, host_submit, submission_free
+from tenure._host.python.compiled cimport HostCore
+from tenure._host.state.compiled cimport (
     Inbox, Waiter, inbox_new, inbox_release, inbox_retain, waiter_new, waiter_release, waiter_wait,
 )
-from tenure._host.submissions cimport SUBMIT_PROPOSE, SUBMIT_READ, Submission, host_submit, submission_free
-from tenure._redis.request cimport request_new
-from tenure._store.machine cimport KeyValueMachine
-from tenure._store.tree.node cimport Key
+from tenure._redis.commands.compiled cimport request_new
+from tenure._store.compiled cimport KeyValueMachine
+from tenure._store.tree.compiled cimport Key
 
-import tenure._redis.commands.strings  # no-cython-lint: the command is in the table then
+import tenure._redis.commands.compiled  # no-cython-lint: the command is in the table then
 
 cdef extern from "tenure/_bench/ordered_map.hpp" namespace "tenure" nogil:
     int64_t fill_ordered_map_ns(const char* keys, size_t count, size_t key_bytes, size_t value_bytes) noexcept
@@ -54,7 +48,6 @@ LOAD_WRITE = SUBMIT_PROPOSE
 cdef enum:
     MAX_CALLERS = 4096
     TAKEN = 256
-    CALL_LIMIT_NS = 5000000000
 
 
 cdef uint64_t mix(uint64_t* state) noexcept nogil:
@@ -472,8 +465,3 @@ def clock_loop_ns(int64_t count) -> tuple[int, int]:
             held += clock_now_ns() > 0
         end_ns = clock_monotonic_ns()
     return end_ns - begin_ns, held
-
-
-# The names under which Python imports these.
-READ = LOAD_READ
-WRITE = LOAD_WRITE

@@ -1,11 +1,10 @@
-"""The bare skeleton of a quorum round and of a durable write: what the hops cost when nothing rides on them."""
+# The bare skeleton of a quorum round and of a durable write: what the hops cost when nothing rides on them.
 
-from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+from libc.stdint cimport int32_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
+from tenure._core.compiled cimport LoopWakeup, Queue, Wakeup
 from tenure._core.posix cimport pthread_t
-from tenure._core.queue cimport Queue
-from tenure._core.wakeup cimport LoopWakeup, Wakeup
 
 cdef enum:
     MAX_PEERS = 8

@@ -24,15 +24,13 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, memmove, memset
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_order_release
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._core.posix cimport (
-    EAGAIN, EINTR, EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLLET, EPOLLIN, ETIMEDOUT, close, epoll_create1, epoll_ctl, epoll_event,
-    epoll_wait, errno, futex_wait, futex_wake_all, pthread_join, thread_start,
+from tenure._core.compiled cimport (
+    PUSHED, clock_monotonic_ns, loop_wakeup_arm, loop_wakeup_close, loop_wakeup_disarm, loop_wakeup_notify, loop_wakeup_open,
+    queue_free, queue_open, queue_pop_batch, queue_push, queue_size, wakeup_notify, wakeup_wait,
 )
-from tenure._core.queue cimport PUSHED, queue_free, queue_open, queue_pop_batch, queue_push, queue_size
-from tenure._core.wakeup cimport (
-    loop_wakeup_arm, loop_wakeup_close, loop_wakeup_disarm, loop_wakeup_notify, loop_wakeup_open,
-    wakeup_notify, wakeup_wait,
+from tenure._core.posix cimport (
+    EAGAIN, EINTR, EPOLLET, EPOLLIN, EPOLL_CLOEXEC, EPOLL_CTL_ADD, ETIMEDOUT, close, epoll_create1, epoll_ctl, epoll_event,
+    epoll_wait, errno, futex_wait, futex_wake_all, pthread_join, thread_start,
 )
 
 cdef extern from "<sys/socket.h>" nogil:
@@ -443,8 +441,3 @@ cdef class SkeletonHost:
         """End the threads; may be repeated. The descriptors stay open."""
         with nogil:
             self.stop()
-
-
-# The names under which Python imports these.
-READ = SKELETON_READ
-WRITE = SKELETON_WRITE

@@ -1,8 +1,7 @@
-"""The published applied index of a member: one writer, any number of readers and waiters.
-
-The writer is the thread that applies entries. A reader needs one load. A waiter sleeps until the index it wants was
-applied, the member failed, or its timeout expires.
-"""
+# The published applied index of a member: one writer, any number of readers and waiters.
+#
+# The writer is the thread that applies entries. A reader needs one load. A waiter sleeps until the index it wants was
+# applied, the member failed, or its timeout expires.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t
 from libcpp.atomic cimport atomic
@@ -39,11 +38,6 @@ cdef void applied_publish(AppliedWord* applied, int64_t index) noexcept nogil
 # Marks the member as failed, from any thread. All current and future waiters get WAIT_FAILED unless their index was
 # applied. Only the first code is kept.
 cdef void applied_fail(AppliedWord* applied, int32_t code) noexcept nogil
-cdef int32_t applied_failure(AppliedWord* applied) noexcept nogil
-
-# Waits until `index` is applied. Any thread may call it, but never with the GIL held. The deadline is an instant of
-# CLOCK_MONOTONIC; a negative one means no timeout.
-cdef WaitResult applied_wait(AppliedWord* applied, int64_t index, int64_t deadline_ns) noexcept nogil
 
 
 cdef class AppliedIndex:

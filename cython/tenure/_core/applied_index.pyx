@@ -18,7 +18,6 @@ from cpython.exc cimport PyErr_CheckSignals
 from libc.stdint cimport INT64_MAX
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_order_release, memory_order_seq_cst
 
-from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.posix cimport EINTR, ETIMEDOUT, futex_wait, futex_wake_all
 
 import threading
@@ -58,6 +57,9 @@ cdef int32_t applied_failure(AppliedWord* applied) noexcept nogil:
 
 
 cdef WaitResult applied_wait(AppliedWord* applied, int64_t index, int64_t deadline_ns) noexcept nogil:
+    """Waits until `index` is applied. Any thread may call it, but never with the GIL held. The deadline is an instant of
+    CLOCK_MONOTONIC; a negative one means no timeout.
+    """
     cdef uint32_t round
     cdef int64_t lowest
     cdef int result

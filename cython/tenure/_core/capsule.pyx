@@ -9,12 +9,6 @@ make that check (read_source.hpp).
 from cpython.pycapsule cimport PyCapsule_New
 from libc.stdint cimport int64_t, uint32_t
 
-from tenure._core.fence cimport ClosableFence, Fence
-from tenure._core.read_source cimport (
-    Handle, ReadHandle, ReadSource, applied_index, lease_remaining_ns, release, retain, try_get, try_lease_read,
-    try_local_read,
-)
-
 
 cdef extern from "tenure/capi.hpp":
     const char* TENURE_CAPI_NAME

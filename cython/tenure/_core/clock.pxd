@@ -1,4 +1,4 @@
-"""The lease clock (suspend-aware, monotonic), the clock of timeouts, and the wall clock. Any thread; see `clock.hpp`."""
+# The lease clock (suspend-aware, monotonic), the clock of timeouts, and the wall clock. Any thread; see `clock.hpp`.
 
 from libc.stdint cimport int64_t
 from libcpp.atomic cimport atomic

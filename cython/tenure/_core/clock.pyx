@@ -24,6 +24,6 @@ def wall_ms() -> int:
 
 
 def _set_source(int clock_id) -> None:
-    """Test seam: make this module read another clock. An id the kernel does not know makes every reading fail."""
+    """For tests: leases and fences read another clock. An id the kernel does not know makes every reading fail."""
     # relaxed: the clock id guards no other data
     clock_source.store(clock_id, memory_order_relaxed)

@@ -1,16 +1,12 @@
-"""The fence, the check before a local read: tests the lease or a grant, and returns the applied index.
-
-Any thread may call it. See `fence.hpp`.
-
-A *grant* is a lease that the leader gives to a follower (_raft/granting.pyx). A *hit* is a read that a lease or a grant
-allowed. A *miss* is a read that had to ask a quorum.
-"""
+# The fence, the check before a local read: tests the lease or a grant, and returns the applied index.
+#
+# Any thread may call it. See `fence.hpp`.
+#
+# A *grant* is a lease that the leader gives to a follower (_raft/granting.pyx). A *hit* is a read that a lease or a grant
+# allowed. A *miss* is a read that had to ask a quorum.
 
 from libc.stdint cimport int64_t, uint64_t
 from libcpp.atomic cimport atomic, memory_order_relaxed
-
-from tenure._core.applied_index cimport AppliedWord
-from tenure._core.lease cimport LeaseWord
 
 
 cdef extern from "tenure/_core/fence.hpp" namespace "tenure" nogil:

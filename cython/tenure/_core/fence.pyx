@@ -9,10 +9,6 @@ gives to a follower (_raft/granting.pyx).
 cimport cython
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._core.applied_index cimport AppliedIndex
-from tenure._core.clock cimport clock_source
-from tenure._core.lease cimport Lease
-
 
 @cython.final
 cdef class Fence:
@@ -100,12 +96,6 @@ cdef class FencedRead:
             return self.fall_back(timeout=timeout)
         count_hit(&self.fence.counts)
         return cover.applied
-
-
-def _set_clock_source(int clock_id) -> None:
-    """For tests: set the clock that this module's fences read. An unknown id makes every reading fail."""
-    # relaxed: the clock id guards no other data
-    clock_source.store(clock_id, memory_order_relaxed)
 
 
 @cython.final

@@ -1,11 +1,10 @@
-"""The lease word: one aligned 64-bit atomic that says until when its holder may serve reads locally.
-
-    word = generation (24 bits, high) | expiry (40 bits, low, units of 2^20 ns, rounded down); expiry 0 = no lease
-
-Every operation is one compare-and-swap or one load, from any thread; see `lease.hpp` for the word, `lease.pyx` for Python.
-
-Each invalidation starts a new *generation*, and an extension succeeds only in the generation that it names.
-"""
+# The lease word: one aligned 64-bit atomic that says until when its holder may serve reads locally.
+#
+#     word = generation (24 bits, high) | expiry (40 bits, low, units of 2^20 ns, rounded down); expiry 0 = no lease
+#
+# Every operation is one compare-and-swap or one load, from any thread; see `lease.hpp` for the word, `lease.pyx` for Python.
+#
+# Each invalidation starts a new *generation*, and an extension succeeds only in the generation that it names.
 
 from libc.stdint cimport int64_t, uint32_t
 

@@ -8,9 +8,6 @@ The *lease word* is one atomic that holds the lease's expiry and its *generation
 """
 
 cimport cython
-from libcpp.atomic cimport memory_order_relaxed
-
-from tenure._core.clock cimport clock_now_ns, clock_source
 
 
 @cython.final
@@ -82,9 +79,3 @@ cdef class Lease:
 
     def __repr__(self) -> str:
         return f"<Lease generation={self.generation} expiry_ns={self.expiry_ns} remaining_ns={self.remaining_ns}>"
-
-
-def _set_clock_source(int clock_id) -> None:
-    """Test seam: the clock that `Lease.valid` and `remaining_ns` read; an unknown id makes every reading fail."""
-    # relaxed: the clock id guards no other data
-    clock_source.store(clock_id, memory_order_relaxed)

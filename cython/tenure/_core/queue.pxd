@@ -1,4 +1,4 @@
-"""A bounded, non-blocking queue of pointers, for any number of producers and one consumer."""
+# A bounded, non-blocking queue of pointers, for any number of producers and one consumer.
 
 from libc.stdint cimport int64_t, uint64_t
 from libcpp.atomic cimport atomic, memory_order_relaxed

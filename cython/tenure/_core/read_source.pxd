@@ -1,15 +1,11 @@
-"""The memory that handles of the C interface read from. `read_source.hpp` explains handles, sources and targets.
-
-In short: each user has a *handle*, which refers to one member's *source*. The source points at a *target*: the member's
-lease, applied index and keys. A *fence* is the check of the lease before a read from local memory (fence.hpp).
-"""
+# The memory that handles of the C interface read from. `read_source.hpp` explains handles, sources and targets.
+#
+# In short: each user has a *handle*, which refers to one member's *source*. The source points at a *target*: the member's
+# lease, applied index and keys. A *fence* is the check of the lease before a read from local memory (fence.hpp).
 
 from libc.stdint cimport int64_t
-from libcpp cimport bool
+from libcpp cimport bool as cbool
 from libcpp.atomic cimport atomic
-
-from tenure._core.fence cimport Cover, FenceHandle
-from tenure._core.lease cimport LeaseWord
 
 
 cdef extern from "tenure/_core/read_source.hpp" namespace "tenure" nogil:
@@ -18,7 +14,7 @@ cdef extern from "tenure/_core/read_source.hpp" namespace "tenure" nogil:
         const LeaseWord* grant
         const atomic[int64_t]* applied
         const atomic[int64_t]* received
-        bool (*is_alive)(const ReadTarget* target) noexcept nogil
+        cbool (*is_alive)(const ReadTarget* target) noexcept nogil
         int64_t (*get)(
             const ReadTarget* target, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
         ) noexcept nogil
@@ -28,7 +24,7 @@ cdef extern from "tenure/_core/read_source.hpp" namespace "tenure" nogil:
         FenceHandle* fence
     cdef cppclass Handle:
         Source* source
-        atomic[bool] closed
+        atomic[cbool] closed
 
     int64_t target_fence(const ReadTarget* target) noexcept         # the applied index; -1 without a valid lease
     Cover target_cover(const ReadTarget* target) noexcept
@@ -47,16 +43,3 @@ cdef class ReadSource:
 
 cdef class ReadHandle:
     cdef Handle* handle         # this object owns one reference; the pointer is set only once
-
-
-# The functions of the C interface, which `capsule.pyx` exports. They must be compiled in this module: they detect a
-# fork through `generation_word` (generation.hpp), of which each extension module has its own copy, and this module
-# initializes its copy.
-cdef Handle* retain(Handle* handle) noexcept nogil
-cdef void release(Handle* handle) noexcept nogil
-cdef int64_t try_lease_read(Handle* handle) noexcept nogil
-cdef int64_t try_local_read(Handle* handle) noexcept nogil
-cdef int64_t applied_index(Handle* handle) noexcept nogil
-cdef int64_t lease_remaining_ns(Handle* handle) noexcept nogil
-cdef int64_t try_get(
-    Handle* handle, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity) noexcept nogil

@@ -10,10 +10,6 @@ before a read from local memory (fence.hpp). TENURE_ASK tells a C caller that th
 cimport cython
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 
-from tenure._core.clock cimport clock_now_ns
-from tenure._core.fence cimport Fence, is_whole
-from tenure._core.lease cimport lease_expiry_ns
-
 
 cdef extern from "tenure/capi.hpp":
     const int64_t TENURE_ASK
@@ -101,6 +97,11 @@ cdef class ReadHandle:
 
 
 cdef Handle* retain(Handle* handle) noexcept nogil:
+    """This and the functions below are those of the C interface, which `capsule.pyx` exports.
+
+    They must be compiled in this folder. They detect a fork through `generation_word` (generation.hpp), of which each
+    extension module has its own copy.
+    """
     return handle_retain(handle)
 
 

@@ -1,8 +1,7 @@
-"""Keeps a reserve of file descriptors, so that connections cannot use up those that the member's files need. Any thread.
-
-A connection's `Rank` says how much it matters: lower ranks are refused first. An *attached* process reads the shared memory
-of a member on the same machine.
-"""
+# Keeps a reserve of file descriptors, so that connections cannot use up those that the member's files need. Any thread.
+#
+# A connection's `Rank` says how much it matters: lower ranks are refused first. An *attached* process reads the shared memory
+# of a member on the same machine.
 
 cdef enum Rank:
     RANK_EXTRA = 0      # an optional connection: the connecting process also works without it

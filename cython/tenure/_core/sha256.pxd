@@ -1,6 +1,6 @@
-"""SHA-256 (FIPS 180-4) and HMAC (FIPS 198-1). Any thread; nothing is allocated."""
+# SHA-256 (FIPS 180-4) and HMAC (FIPS 198-1). Any thread; nothing is allocated.
 
-from libc.stdint cimport uint32_t, uint64_t, uint8_t
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 cdef enum:
     SHA256_BLOCK = 64

@@ -1,6 +1,6 @@
 """Implements SHA-256 and HMAC-SHA-256 without allocation, for checking request signatures."""
 
-from libc.stdint cimport uint32_t, uint64_t, uint8_t
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 cdef uint32_t rounds[64]

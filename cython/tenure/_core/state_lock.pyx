@@ -18,8 +18,6 @@ cimport cython
 from libc.stdint cimport int64_t, uint32_t
 from libcpp.atomic cimport atomic, memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._core.fence cimport ClosableFence, Cover, count_hit, cover_unless_closed, is_whole
 from tenure._core.posix cimport futex_wait, futex_wake
 
 import types

@@ -1,11 +1,10 @@
-"""The interface between a host and a compiled state machine.
-
-The functions run on the applying thread, one at a time, unless noted otherwise. The dump and load functions are optional,
-all or none. A machine without them takes no snapshots, so its group's log is never compacted.
-
-The *host* (_host/) is the code that runs a member: its threads, disk and network. A *dump* serializes the machine's state
-for a snapshot. A *load* rebuilds a state from a dump's bytes.
-"""
+# The interface between a host and a compiled state machine.
+#
+# The functions run on the applying thread, one at a time, unless noted otherwise. The dump and load functions are optional,
+# all or none. A machine without them takes no snapshots, so its group's log is never compacted.
+#
+# The *host* (_host/) is the code that runs a member: its threads, disk and network. A *dump* serializes the machine's state
+# for a snapshot. A *load* rebuilds a state from a dump's bytes.
 
 from libc.stdint cimport uint32_t, uint64_t
 

@@ -1,8 +1,7 @@
-"""Waking a thread: `Wakeup` for one that sleeps on a futex, `LoopWakeup` for one that sleeps in epoll.
-
-Both belong to one sleeping thread; any thread may notify. A notification that comes while the thread is awake is kept
-(once), and costs no system call. What the notifier did before it notified is visible to the sleeper afterwards.
-"""
+# Waking a thread: `Wakeup` for one that sleeps on a futex, `LoopWakeup` for one that sleeps in epoll.
+#
+# Both belong to one sleeping thread; any thread may notify. A notification that comes while the thread is awake is kept
+# (once), and costs no system call. What the notifier did before it notified is visible to the sleeper afterwards.
 
 from libc.stdint cimport int64_t, uint32_t
 from libcpp.atomic cimport atomic

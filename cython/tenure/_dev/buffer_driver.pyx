@@ -3,7 +3,7 @@
 cimport cython
 from libc.string cimport memcpy
 
-from tenure._net.buffer cimport (
+from tenure._net.compiled cimport (
     Buffer, buffer_commit, buffer_consume, buffer_front, buffer_release, buffer_reserve, buffer_size,
 )
 

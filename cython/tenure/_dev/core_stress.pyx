@@ -9,21 +9,15 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t, uintptr_t
 from libc.string cimport memset
 from libcpp.atomic cimport atomic, memory_order_acquire, memory_order_relaxed, memory_order_release
 
-from tenure._core.applied_index cimport AppliedIndex, applied_load, applied_publish
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._core.lease cimport (
-    Lease, LeaseWord, lease_extend, lease_generation, lease_invalidate, lease_valid
+from tenure._core.compiled cimport (
+    PUSHED, AppliedIndex, Lease, LeaseWord, LoopWakeup, Wakeup, applied_load, applied_publish, clock_monotonic_ns,
+    lease_extend, lease_generation, lease_invalidate, lease_valid, loop_wakeup_arm, loop_wakeup_close, loop_wakeup_disarm,
+    loop_wakeup_drain, loop_wakeup_notify, loop_wakeup_open, queue_pop_batch, queue_push, wakeup_notify, wakeup_wait,
 )
 from tenure._core.posix cimport (
-    EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLLIN, close, cpu_pause, epoll_create1, epoll_ctl, epoll_event, epoll_wait, pthread_join,
-    pthread_t, thread_start
+    EPOLLIN, EPOLL_CLOEXEC, EPOLL_CTL_ADD, close, cpu_pause, epoll_create1, epoll_ctl, epoll_event, epoll_wait, pthread_join,
+    pthread_t, thread_start,
 )
-from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
-from tenure._core.wakeup cimport (
-    LoopWakeup, Wakeup, loop_wakeup_arm, loop_wakeup_close, loop_wakeup_disarm, loop_wakeup_drain, loop_wakeup_notify,
-    loop_wakeup_open, wakeup_notify, wakeup_wait
-)
-from tenure._dev.queue_driver cimport PointerQueue
 
 cdef extern from *:
     """

@@ -1,16 +1,16 @@
-"""Declares `Endpoint`: a transport with its own epoll loop, for tests."""
+# Declares `Endpoint`: a transport with its own epoll loop, for tests.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
-from tenure._net.transport cimport Transport
-from tenure._raft.types cimport Message
+from tenure._net.compiled cimport Transport
+from tenure._raft.types cimport Message as CMessage
 
 cdef struct Received:
     uint32_t group
     int64_t now_ns
-    Message message             # owned
+    CMessage message            # owned
 
 cdef struct Introduction:
     uint64_t host

@@ -10,25 +10,19 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset
 
 from tenure._core.blob cimport blob_new, blob_release
-from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
+from tenure._core.compiled cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.posix cimport EINTR, EPOLL_CLOEXEC, close, epoll_create1, epoll_event, epoll_wait, errno
-from tenure._dev import handshake_driver
-from tenure._net import transport
-from tenure._net.handshake cimport PROTOCOL_VERSION_MAX
-from tenure._net.message_codec cimport CODEC_NO_MEMORY, CODEC_OK, CodecResult, message_bytes, message_decode, message_encode
-from tenure._net.resolver cimport NAME_BYTES
-from tenure._net.route cimport ROUTE_DESTINATIONS, Destination, Route
-from tenure._net.tls cimport SecureContext
-from tenure._net.transport cimport (
-    PeerStatistics, Transport, TransportCallbacks, TransportConfig, TransportStatistics, transport_add_peer, transport_close,
-    transport_flush, transport_on_event, transport_open, transport_port, transport_remove_peer, transport_send,
-    transport_route, transport_send_data, transport_set_handshake_timeout, transport_set_identity,
-    transport_set_peer_destinations, transport_set_tls, transport_statistics, transport_tick, transport_totals,
-)
-from tenure._net.route import DIAL_ERRORS
 from tenure._dev.raft.node cimport Message
-from tenure._raft.types cimport Message as CMessage
-from tenure._raft.types cimport Snapshot, entries_push, message_release
+from tenure._net.compiled cimport (
+    CODEC_NO_MEMORY, CODEC_OK, NAME_BYTES, PROTOCOL_VERSION_MAX, ROUTE_DESTINATIONS, CodecResult, Destination,
+    PeerStatistics, Route, SecureContext, Transport, TransportCallbacks, TransportConfig, TransportStatistics, message_bytes,
+    message_decode, message_encode, transport_add_peer, transport_close, transport_flush, transport_on_event, transport_open,
+    transport_port, transport_remove_peer, transport_route, transport_send, transport_send_data,
+    transport_set_handshake_timeout, transport_set_identity, transport_set_peer_destinations, transport_set_tls,
+    transport_statistics, transport_tick, transport_totals,
+)
+from tenure._raft.types cimport Message as CMessage, Snapshot, entries_push, message_release
+from tenure._net.compiled import CLOSE_REASON_NAMES, DIAL_ERRORS
 
 import os
 
@@ -324,10 +318,10 @@ cdef class Endpoint:
         cdef dict closed = {}, refused = {}, was_refused = {}
         cdef int code
         transport_totals(self.opened(), &totals)
-        for code, name in transport.CLOSE_REASON_NAMES.items():
+        for code, name in CLOSE_REASON_NAMES.items():
             if totals.closed[code]:
                 closed[name] = totals.closed[code]
-        for code, name in handshake_driver.REFUSAL_NAMES.items():
+        for code, name in REFUSAL_NAMES.items():
             if totals.refused[code]:
                 refused[name] = totals.refused[code]
             if totals.was_refused[code]:

@@ -26,7 +26,7 @@ from libc.string cimport memcpy, memset, strcmp, strlen, strncmp
 from libcpp.atomic cimport atomic, memory_order_acquire, memory_order_release
 
 from tenure._core.vec cimport Vec
-from tenure._storage.file_seam cimport (
+from tenure._storage.compiled cimport (
     OPEN_CREATE, OPEN_EXISTING, PATH_BYTES, FileHooks, FileName, OpenHow, file_hooks_install, file_hooks_production,
 )
 

@@ -3,7 +3,7 @@
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from tenure._net.handshake cimport (
+from tenure._net.compiled cimport (
     GROUPS_BYTES, HELLO_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, REFUSAL_CLUSTER, REFUSAL_CREDENTIALS,
     REFUSAL_DUPLICATE, REFUSAL_GROUPS, REFUSAL_MEMBER, REFUSAL_STALE, REFUSAL_TARGET, REFUSAL_VERSION, REFUSED_BYTES, Hello,
     Refusal, Refused, hello_decode, hello_encode, refused_decode, refused_encode,

@@ -1,6 +1,6 @@
-"""The queue of `_core/queue.pyx` for Python. The stress tests reach the queue itself through it."""
+# The queue of `_core/queue.pyx` for Python. The stress tests reach the queue itself through it.
 
-from tenure._core.queue cimport Queue
+from tenure._core.compiled cimport Queue
 
 
 cdef class PointerQueue:

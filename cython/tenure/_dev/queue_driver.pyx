@@ -4,7 +4,7 @@ cimport cython
 from libc.stdint cimport uint64_t, uintptr_t
 from libc.stdlib cimport free, malloc
 
-from tenure._core.queue cimport (
+from tenure._core.compiled cimport (
     PUSHED, PUSH_CLOSED, PushResult, Queue, queue_capacity, queue_close, queue_drained, queue_free, queue_open,
     queue_pop_batch, queue_push, queue_size,
 )

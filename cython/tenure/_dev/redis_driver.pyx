@@ -6,18 +6,17 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memset
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.compiled cimport clock_monotonic_ns
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport FLAG_MAY_READ, FLAG_READ, FLAG_SESSION, Call, Key
-from tenure._redis.execute cimport check_request, execute_read, execute_atomic_write, resume_atomic_write
-from tenure._store.state.changes cimport EFFECT_KINDS
-from tenure._store.state.store cimport (
-    Store, store_apply, store_digest, store_entry, store_lead, store_logged, store_new, store_release,
+from tenure._redis.compiled cimport (
+    FLAG_MAY_READ, FLAG_READ, FLAG_SESSION, Call, check_request, execute_atomic_write, execute_read, resume_atomic_write,
 )
-from tenure._store.tree.node cimport Root
-from tenure._store.tree.versions cimport versions_pin, versions_tidy, versions_unpin
+from tenure._store.state.compiled cimport (
+    EFFECT_KINDS, Store, store_apply, store_digest, store_entry, store_lead, store_logged, store_new, store_release,
+)
+from tenure._store.tree.compiled cimport Key, Root, versions_pin, versions_tidy, versions_unpin
 
-import tenure._redis.commands.every  # no-cython-lint: every command is in the table then
+import tenure._redis.commands.compiled  # no-cython-lint: every command is in the table then
 
 
 @cython.final

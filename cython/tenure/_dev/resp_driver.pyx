@@ -6,7 +6,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport (
+from tenure._net.compiled cimport (
     RESP_ERROR, RESP_MEMORY, RESP_MORE, RESP_REQUEST, RespLimits, RespParser, RespState, emit_array, emit_bulk, emit_error,
     emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple, resp_format, resp_integer, resp_next, resp_parse,
     resp_release,

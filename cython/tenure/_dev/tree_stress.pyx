@@ -8,24 +8,17 @@ cimport cython
 from libc.stdint cimport int32_t, int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._store.machine cimport KeyValueMachine
+from tenure._core.compiled cimport clock_monotonic_ns
+from tenure._store.compiled cimport KeyValueMachine
 from tenure._store.tree.block_queue cimport BlockQueue
-from tenure._store.tree.item_sums cimport trees_in
-from tenure._store.tree.node cimport (
-    BY_ALL, BY_KEY, ENTRIES, FORM_PLAIN, FORM_TREES, FRONT_BYTES, KEYSPACES, SHORT, Database, Item, Key, Node, Root, Trees,
-    inner_heads, item_at, item_content, item_key, item_value, leaf_heads, node_at, node_children, node_counts, node_items,
-    node_prefix,
-)
-from tenure._store.tree.space cimport Region, Space, space_free, space_new, space_take
-from tenure._store.tree.tree cimport (
-    Cursor, cursor_back, cursor_first, cursor_item, cursor_last, cursor_next, cursor_seek, cursor_select, key_compare,
-    tree_count, tree_find, tree_put, tree_rank, tree_remove,
-)
-from tenure._store.tree.versions cimport (
-    Hold, Savepoint, Versions, hold_end, retire_item, retire_tree, versions_commit, versions_forget, versions_free,
-    versions_hold, versions_new, versions_pin, versions_ready, versions_return, versions_save, versions_seal, versions_tidy,
-    versions_unpin,
+from tenure._store.tree.compiled cimport (
+    BY_ALL, BY_KEY, ENTRIES, FORM_PLAIN, FORM_TREES, FRONT_BYTES, KEYSPACES, SHORT, Cursor, Database, Hold, Item, Key, Node,
+    Region, Root, Savepoint, Space, Trees, Versions, cursor_back, cursor_first, cursor_item, cursor_last, cursor_next,
+    cursor_seek, cursor_select, hold_end, inner_heads, item_at, item_content, item_key, item_value, key_compare, leaf_heads,
+    node_at, node_children, node_counts, node_items, node_prefix, retire_item, retire_tree, space_free, space_new,
+    space_take, tree_count, tree_find, tree_put, tree_rank, tree_remove, trees_in, versions_commit, versions_forget,
+    versions_free, versions_hold, versions_new, versions_pin, versions_ready, versions_return, versions_save, versions_seal,
+    versions_tidy, versions_unpin,
 )
 
 

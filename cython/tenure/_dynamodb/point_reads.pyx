@@ -8,15 +8,13 @@ tell the difference:
 """
 
 cimport cython
+from cpython.bytes cimport PyBytes_AsString, PyBytes_FromStringAndSize
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memcmp, strlen
-from libc.time cimport time, time_t
-
-from cpython.bytes cimport PyBytes_AsString, PyBytes_FromStringAndSize
+from libc.time cimport time as unix_time, time_t
 
 from tenure._core.vec cimport Vec
-from tenure._dynamodb.signature cimport Header, Signatures, Text, says
 
 import os
 from email.utils import formatdate
@@ -310,7 +308,7 @@ cdef class PointReads:
 
     cdef bytes date_now(self):
         """This machine's date as HTTP writes it."""
-        cdef time_t now = time(NULL)
+        cdef time_t now = unix_time(NULL)
         if now != self.second:
             self.date = formatdate(now, usegmt=True).encode()
             self.second = now

@@ -1,6 +1,6 @@
-"""Whether a known access key has signed a request, for the most frequent requests. See `signature.pyx`."""
+# Whether a known access key has signed a request, for the most frequent requests. See `signature.pyx`.
 
-from tenure._core.sha256 cimport HmacKey
+from tenure._core.compiled cimport HmacKey
 
 cdef struct Text:
     const char* at
@@ -9,9 +9,6 @@ cdef struct Text:
 cdef struct Header:
     Text name
     Text value
-
-# Whether `text` is `word`, which is in lower case, in any case.
-cdef bint says(Text text, const char* word) noexcept nogil
 
 
 cdef class Signer:

@@ -11,7 +11,7 @@ asks the verifier for the key's secret again, so a removed or changed secret sto
 cimport cython
 from libc.string cimport strlen
 
-from tenure._core.sha256 cimport (
+from tenure._core.compiled cimport (
     SHA256_BYTES, SHA256_LETTERS, Sha256, hmac_begin, hmac_end, sha256_add, sha256_begin, sha256_end, sha256_text,
 )
 
@@ -27,6 +27,7 @@ cdef enum:
 
 
 cdef bint says(Text text, const char* word) noexcept nogil:
+    """Whether `text` is `word`, which is in lower case, in any case."""
     cdef Py_ssize_t i
     if text.size != <Py_ssize_t>strlen(word):
         return False

@@ -10,33 +10,30 @@ A compiled machine is applied here, on the host's loop thread. A machine in Pyth
 
 A *pass* is one iteration of the host's loop (`loop.pyx`). A *Ready* is one batch of work from the Raft core. *Gauges* are
 the numbers that a member publishes to other threads (`gauges.pxd`).
+
+Only the host's loop thread calls these functions, without the GIL.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.stdlib cimport calloc
 from libc.string cimport memset
 
-from tenure._core.applied_index cimport applied_publish
 from tenure._core.blob cimport Blob, blob_release
-from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns, clock_now_ns
+from tenure._core.compiled cimport applied_publish, clock_monotonic_coarse_ns, clock_monotonic_ns, clock_now_ns
 from tenure._core.evaluation cimport MAX_TOGETHER, Committed
-from tenure._host.group.divergence cimport divergence_note
-from tenure._host.group.member cimport (
-    answer_reads, member_fail, member_watch_lease, publish_freshness, publish_gauges, take_ready,
+from tenure._host.group.compiled cimport (
+    answer_reads, divergence_note, member_fail, member_watch_lease, publish_freshness, publish_gauges, take_ready,
 )
-from tenure._host.machines.code_notes cimport code_note_propose
-from tenure._host.machines.python_machine cimport python_caught_up, python_hand
-from tenure._host.machines.skip_entries cimport DECISION_SKIP, skip_decision
-from tenure._host.machines.skipped_commands cimport skipping_step
+from tenure._host.machines.compiled cimport (
+    DECISION_SKIP, code_note_propose, python_caught_up, python_hand, skip_decision, skipping_step,
+)
+from tenure._host.state.compiled cimport (
+    OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, Applied, Member, PendingProposal,
+    caller_answer, histogram_add, roster_learn,
+)
 from tenure._host.state.gauges cimport gauge_add, gauge_set
-from tenure._host.state.member_state cimport (
-    OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, PendingProposal,
-)
-from tenure._host.state.roster cimport roster_learn
-from tenure._host.state.timings cimport histogram_add
-from tenure._host.state.waiter cimport caller_answer
-from tenure._host.workers.log_writer cimport WriteJob, write_job_free, writer_has_capacity, writer_push
-from tenure._raft.raft cimport raft_applied, raft_apply_conf_change, raft_has_ready, raft_last_index
+from tenure._host.workers.compiled cimport WriteJob, write_job_free, writer_has_capacity, writer_push
+from tenure._raft.compiled cimport raft_applied, raft_apply_conf_change, raft_has_ready, raft_last_index
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport ENTRY_NORMAL, ERR_MEMORY, OK, Entry, entry_bytes, is_change
 
@@ -276,6 +273,9 @@ cdef int32_t outcome_of(const Member* m, const Entry* entry, const Applied* resu
 
 
 cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t count, int64_t now_ns) noexcept nogil:
+    """Records that the Python thread has applied all entries up to `index`, and answers their callers. `results` has one
+    result for each entry, in log order. Takes ownership of the results' values.
+    """
     cdef Entry* entry
     cdef Applied none
     cdef Applied* result
@@ -333,6 +333,9 @@ cdef inline bint may_take_ready(const Member* m) noexcept nogil:
 
 
 cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil:
+    """Hands Raft's queued messages to the transport ahead of `member_process`, which must still be called. Sends nothing
+    if there are entries to write or apply, or if the role or leader has changed. Returns whether the messages were sent.
+    """
     cdef const Raft* r = m.raft
     if r.told_role != r.role or r.told_lead != r.lead:
         # The role or leader has changed since the last Ready. Taking a Ready now would announce the change to event
@@ -344,6 +347,9 @@ cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil:
 
 
 cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil:
+    """Handles each Ready (a batch of work from the Raft core), and applies entries until `deadline_ns`
+    (CLOCK_MONOTONIC). Returns whether work is left.
+    """
     cdef bint more = False
     if m.python.present:
         code_note_propose(m, now_ns)

@@ -6,39 +6,27 @@ A *greeting* is the frame in which a host describes itself to a peer, first on e
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
-from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._host.front_end cimport FIRST_FRONT_DATA, FrontCalls
-from tenure._host.group.divergence cimport DATA_HASHES, divergence_agrees, divergence_group
-from tenure._host.group.member cimport (
-    OUTCOME_BEGUN_ANEW, OUTCOME_DIVERGED, OUTCOME_UNKNOWN, Member, member_fail, member_receive, member_reconnected,
-    member_watch_lease,
+from tenure._core.compiled cimport clock_monotonic_ns, clock_now_ns
+from tenure._host.group.compiled cimport (
+    DATA_HASHES, DATA_READS, divergence_agrees, divergence_group, member_fail, member_receive, member_reconnected,
+    member_watch_lease, shared_reads_arrived, shared_reads_group, timekeeper_catch_up,
 )
-from tenure._host.group.shared_reads cimport DATA_READS, shared_reads_arrived, shared_reads_group
-from tenure._host.group.timekeeper cimport timekeeper_catch_up
-from tenure._host.host_state cimport Host, own_member, replica_of
-from tenure._host.link_watch cimport (
-    DATA_PROGRESS, DATA_REDIAL, link_connected, link_disconnected, link_fell_silent, link_progress_reported, link_progressed,
+from tenure._host.machines.compiled cimport DATA_HUNG, hung_apply_reported
+from tenure._host.peers.compiled cimport (
+    DATA_IDENTITY, Greeting, PeerInfo, identity_assigned, identity_refused, links_data, links_greet, peer_info_greeted,
+    peer_info_of, peer_info_reached, peer_info_refused, peer_info_refutes, peer_info_shares_group,
 )
-from tenure._host.machines.hung_apply cimport DATA_HUNG, hung_apply_reported
-from tenure._host.peers.identity cimport identity_assigned, identity_refused
-from tenure._host.peers.links cimport links_data, links_greet
-from tenure._host.peers.peer_info cimport (
-    DATA_IDENTITY, Greeting, PeerInfo, peer_info_greeted, peer_info_of, peer_info_reached, peer_info_refused,
-    peer_info_refutes, peer_info_shares_group,
+from tenure._host.requests.compiled cimport (
+    Replica, forwarder_answer, forwarder_answers_lost, forwarder_commands_lost, peer_requests_cancel, peer_requests_data,
 )
 from tenure._host.requests.forward_frames cimport DATA_ANSWER, group_of_frame
-from tenure._host.requests.forwarder cimport forwarder_answer, forwarder_answers_lost, forwarder_commands_lost
-from tenure._host.requests.peer_requests cimport peer_requests_cancel, peer_requests_data
-from tenure._host.requests.replica cimport Replica
-from tenure._host.snapshots.transfer cimport DATA_SNAPSHOT, SnapshotData, transfer_data, transfer_data_group, transfer_hold
-from tenure._host.state.roster cimport DATA_ROSTER
-from tenure._net.connections cimport find_peer
-from tenure._net.handshake cimport Refused
-from tenure._net.transport cimport (
-    PeerStatistics, TransportCallbacks, TransportConfig, transport_open, transport_redial, transport_statistics,
+from tenure._host.snapshots.compiled cimport DATA_SNAPSHOT, SnapshotData, transfer_data, transfer_data_group, transfer_hold
+from tenure._host.state.compiled cimport DATA_ROSTER, OUTCOME_BEGUN_ANEW, OUTCOME_DIVERGED, OUTCOME_UNKNOWN, Member
+from tenure._net.compiled cimport (
+    PeerStatistics, Refused, TransportCallbacks, TransportConfig, find_peer, transport_open, transport_redial,
+    transport_statistics,
 )
-from tenure._raft.membership_status cimport raft_acknowledged_by
-from tenure._raft.raft cimport raft_report_unreachable
+from tenure._raft.compiled cimport raft_acknowledged_by, raft_report_unreachable
 from tenure._raft.types cimport MSG_SNAP, Message
 
 

@@ -1,24 +1,21 @@
-"""The interface between a host and its protocol front ends: the loop's callbacks, and what a front end may use.
-
-A front end has a listener, sockets in the loop's epoll set, and a turn in each pass of the loop. It submits writes to the
-forwarder, in one of the store's request formats. It reads the state itself, after a *fence*: a check that the state shows
-every acknowledged write. Python creates a `FrontEnd` and gives it to a host, which opens it once.
-
-All functions run on the loop thread, with these exceptions: `start` runs before the loop, `close` and `free` after it,
-and `let_go` in a forked child.
-
-A *front end* is a protocol server, such as the one for Redis clients. A *pass* is one iteration of the host's loop
-(`loop.pyx`). The *forwarder* takes commands to the leader (`forwarder.pxd`).
-"""
+# The interface between a host and its protocol front ends: the loop's callbacks, and what a front end may use.
+#
+# A front end has a listener, sockets in the loop's epoll set, and a turn in each pass of the loop. It submits writes to the
+# forwarder, in one of the store's request formats. It reads the state itself, after a *fence*: a check that the state shows
+# every acknowledged write. Python creates a `FrontEnd` and gives it to a host, which opens it once.
+#
+# All functions run on the loop thread, with these exceptions: `start` runs before the loop, `close` and `free` after it,
+# and `let_go` in a forked child.
+#
+# A *front end* is a protocol server, such as the one for Redis clients. A *pass* is one iteration of the host's loop
+# (`loop.pyx`). The *forwarder* takes commands to the leader (`forwarder.pxd`).
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._core.wakeup cimport LoopWakeup
-from tenure._host.group.member cimport Member
-from tenure._host.requests.evaluator cimport Evaluator
-from tenure._host.requests.forwarder cimport Forwarder
-from tenure._net.tls cimport TlsContext
-from tenure._net.transport cimport Transport
+from tenure._core.compiled cimport LoopWakeup
+from tenure._host.requests.compiled cimport Evaluator, Forwarder
+from tenure._host.state.compiled cimport Member
+from tenure._net.compiled cimport TlsContext, Transport
 
 cdef enum:
     FIRST_FRONT_TAG = 0x60      # the top byte of front end n's epoll tokens is FIRST_FRONT_TAG + n

@@ -7,28 +7,22 @@ from libc.stdint cimport uint32_t
 from libc.stdlib cimport calloc, free
 from libcpp.atomic cimport memory_order_release
 
+from tenure._core.compiled cimport (
+    loop_wakeup_close, loop_wakeup_notify, loop_wakeup_open, queue_close, queue_drained, queue_free, queue_open,
+    queue_pop_batch, wakeup_notify,
+)
 from tenure._core.posix cimport (
     EPOLLET, EPOLLIN, EPOLL_CLOEXEC, EPOLL_CTL_ADD, STACK_BYTES, close, epoll_create1, epoll_ctl, epoll_event, pthread_join,
     thread_start,
 )
-from tenure._core.queue cimport queue_close, queue_drained, queue_free, queue_open, queue_pop_batch
-from tenure._core.wakeup cimport loop_wakeup_close, loop_wakeup_notify, loop_wakeup_open, wakeup_notify
-from tenure._host.group.member cimport OUTCOME_CLOSED, ApplyBatch, member_release
-from tenure._host.host_state cimport Host, HostConfig, host_threads_free, host_threads_new
-from tenure._host.loop cimport WAKEUP_TOKEN, loop_body
-from tenure._host.machines.python_machine cimport apply_batch_free
-from tenure._host.peers.links cimport links_release
-from tenure._host.peers.peer_info cimport peer_info_release
-from tenure._host.requests.evaluator cimport evaluator_free
-from tenure._host.requests.forwarder cimport forwarder_free
-from tenure._host.requests.peer_requests cimport peer_requests_free
-from tenure._host.state.waiter cimport waiter_answer
-from tenure._host.submissions cimport Submission, submission_free
-from tenure._host.workers.log_writer cimport writer_start, writer_stop
-from tenure._host.workers.snapshotter cimport snapshotter_start, snapshotter_stop
-from tenure._net.transport cimport transport_close
-from tenure._storage.directory cimport directory_close
-from tenure._storage.wal cimport wal_close
+from tenure._host.group.compiled cimport member_release
+from tenure._host.machines.compiled cimport apply_batch_free
+from tenure._host.peers.compiled cimport links_release, peer_info_release
+from tenure._host.requests.compiled cimport evaluator_free, forwarder_free, peer_requests_free
+from tenure._host.state.compiled cimport OUTCOME_CLOSED, ApplyBatch, waiter_answer
+from tenure._host.workers.compiled cimport snapshotter_start, snapshotter_stop, writer_start, writer_stop
+from tenure._net.compiled cimport transport_close
+from tenure._storage.compiled cimport directory_close, wal_close
 
 cdef enum:
     SUBMISSIONS = 65536

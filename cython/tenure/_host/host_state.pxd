@@ -1,27 +1,20 @@
-"""The structs of a host. Except for `shared`, only the loop thread uses them while it runs.
-
-A *host* runs the threads, sockets and log of a process's members, one member for each Raft group. A *pass* is one iteration
-of the host's loop (`loop.pyx`). A *tick* is the loop's periodic timer.
-"""
+# The structs of a host. Except for `shared`, only the loop thread uses them while it runs.
+#
+# A *host* runs the threads, sockets and log of a process's members, one member for each Raft group. A *pass* is one iteration
+# of the host's loop (`loop.pyx`). A *tick* is the loop's periodic timer.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
+from tenure._core.compiled cimport LoopWakeup, Queue, Wakeup
 from tenure._core.posix cimport pthread_t
-from tenure._core.queue cimport Queue
 from tenure._core.vec cimport Vec
-from tenure._core.wakeup cimport LoopWakeup, Wakeup
-from tenure._host.front_end cimport MAX_FRONT_ENDS, FrontCalls
-from tenure._host.group.member cimport Member
-from tenure._host.peers.identity cimport Identity
-from tenure._host.peers.links cimport PeerLinks
-from tenure._host.peers.peer_info cimport PeerInfos
-from tenure._host.requests.replica cimport Replica
-from tenure._host.workers.log_writer cimport Writer
-from tenure._host.workers.snapshotter cimport Snapshotter
-from tenure._net.transport cimport Transport
-from tenure._storage.directory cimport Directory
-from tenure._storage.wal cimport Wal
+from tenure._host.peers.compiled cimport Identity, PeerInfos, PeerLinks
+from tenure._host.requests.compiled cimport Replica
+from tenure._host.state.compiled cimport Member
+from tenure._host.workers.compiled cimport Snapshotter, Writer
+from tenure._net.compiled cimport Transport
+from tenure._storage.compiled cimport Directory, Wal
 
 cdef enum:
     MAX_GROUPS = 1024          # the most Raft groups on one host

@@ -2,19 +2,18 @@
 
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._host.group.member cimport member_peer_fell_silent
-from tenure._host.host_state cimport Host, own_member, replica_of
-from tenure._host.peers.peer_info cimport PeerInfo, peer_info_of, peer_info_progressed
-from tenure._host.requests.peer_requests cimport peer_requests_cancel
-from tenure._net.silence cimport SILENCE_NS
-from tenure._net.transport cimport PeerStatistics, transport_send_data, transport_statistics
-from tenure._raft.contact cimport raft_note_progress
+from tenure._core.compiled cimport clock_monotonic_ns
+from tenure._host.group.compiled cimport member_peer_fell_silent
+from tenure._host.peers.compiled cimport PeerInfo, peer_info_of, peer_info_progressed
+from tenure._host.requests.compiled cimport peer_requests_cancel
+from tenure._net.compiled cimport SILENCE_NS, PeerStatistics, transport_send_data, transport_statistics
+from tenure._raft.compiled cimport raft_note_progress
 from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport LEADER
 
 
 cdef void link_disconnected(void* context, uint64_t peer) noexcept nogil:
+    """A callback of the transport (`_net/transport_state.pxd`), like the next two. `context` is the host."""
     cdef Host* host = <Host*>context
     cdef size_t group
     for group in range(host.replicas.size):
@@ -26,6 +25,7 @@ cdef void link_fell_silent(void* context, uint64_t peer) noexcept nogil:
 
 
 cdef void link_connected(Host* host, uint64_t peer) noexcept nogil:
+    """Call when the connection to a peer has opened, after the greeting."""
     cdef PeerStatistics link
     if transport_statistics(host.transport, peer, &link) and link.is_silent:
         transport_send_data(host.transport, peer, DATA_REDIAL, NULL, 0, NULL, 0)
@@ -49,6 +49,7 @@ cdef void link_progressed(void* context, uint64_t peer) noexcept nogil:
 
 
 cdef void link_progress_reported(Host* host, uint64_t peer) noexcept nogil:
+    """Handles a DATA_PROGRESS frame."""
     # A follower needs no report: the leader's heartbeats arrive as freely as the report did.
     note_progress(host, peer, True)
 
@@ -62,6 +63,9 @@ cdef bint has_stopped_replying(const Host* host, const Raft* raft, const Progres
 
 
 cdef void link_check_followers(Host* host, int64_t monotonic_ns) noexcept nogil:
+    """Call about once a second. Cancels the blocked copies of the followers that have long stopped replying to this
+    leader.
+    """
     # A follower of an earlier release does not notice that the leader's connection is silent, and keeps greeting. A job
     # that was popped for it would never arrive.
     cdef const Raft* raft

@@ -26,49 +26,36 @@ A *tick* is the periodic timer that drives Raft's timeouts. A *submission* is a 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 
-from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
+from tenure._core.compiled cimport clock_monotonic_ns, clock_now_ns, loop_wakeup_arm, loop_wakeup_disarm, queue_size
 from tenure._core.evaluation cimport Builds
 from tenure._core.posix cimport epoll_event, epoll_wait
-from tenure._core.queue cimport queue_size
-from tenure._core.wakeup cimport loop_wakeup_arm, loop_wakeup_disarm
-from tenure._host.apply cimport member_process, member_send_early
-from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls
-from tenure._host.group.divergence cimport divergence_tick
-from tenure._host.group.health cimport health_tick, health_try_read
-from tenure._host.group.member cimport (
-    OUTCOME_CLOSED, OUTCOME_UNKNOWN, Member, member_due_ns, member_fail, member_fail_on_disk, member_members_changed,
-    member_rest_ticks, member_status_changed, member_tick, member_watch_lease, member_written,
+from tenure._host.group.compiled cimport (
+    divergence_tick, health_tick, health_try_read, member_due_ns, member_fail, member_fail_on_disk, member_members_changed,
+    member_rest_ticks, member_status_changed, member_tick, member_watch_lease, member_written, share_reads,
+    shared_reads_due_ns, timekeeper_tick,
 )
-from tenure._host.group.shared_reads cimport share_reads, shared_reads_due_ns
-from tenure._host.group.timekeeper cimport timekeeper_tick
-from tenure._host.host_state cimport Host, own_member, replica_of
-from tenure._host.link_watch cimport link_check_followers
-from tenure._host.peers.group_sync cimport group_sync_tick
-from tenure._host.peers.identity cimport identity_done, identity_step
-from tenure._host.peers.links cimport links_due_ns, links_follow, links_tick
-from tenure._host.peers.peer_info cimport peer_info_builds, peer_info_tick, greeting_is_due
-from tenure._host.requests.evaluator cimport (
-    evaluator_busy, evaluator_due_ns, evaluator_end, evaluator_gathers_until_ns, evaluator_step, evaluator_tick,
+from tenure._host.peers.compiled cimport (
+    greeting_is_due, group_sync_tick, identity_done, identity_step, links_due_ns, links_follow, links_tick, peer_info_builds,
+    peer_info_tick,
 )
-from tenure._host.requests.forwarder cimport (
-    forwarder_applied, forwarder_busy, forwarder_due_ns, forwarder_end, forwarder_step, forwarder_tick,
+from tenure._host.requests.compiled cimport (
+    Replica, evaluator_busy, evaluator_due_ns, evaluator_end, evaluator_gathers_until_ns, evaluator_step, evaluator_tick,
+    forwarder_applied, forwarder_busy, forwarder_due_ns, forwarder_end, forwarder_step, forwarder_tick, peer_requests_due_ns,
+    peer_requests_tick,
 )
-from tenure._host.requests.peer_requests cimport peer_requests_due_ns, peer_requests_tick
-from tenure._host.requests.replica cimport Replica
-from tenure._host.snapshots.scheduling cimport snapshots_done, snapshots_step, snapshots_tick
-from tenure._host.snapshots.transfer cimport transfer_done, transfer_tick
+from tenure._host.snapshots.compiled cimport snapshots_done, snapshots_step, snapshots_tick, transfer_done, transfer_tick
+from tenure._host.state.compiled cimport OUTCOME_CLOSED, OUTCOME_UNKNOWN, Member
 from tenure._host.state.gauges cimport gauge_get
-from tenure._host.submissions cimport take_submissions
-from tenure._host.workers.log_writer cimport WriteJob, writer_take_done
-from tenure._host.workers.snapshotter cimport JOB_IDENTIFY, JOB_WRITE, SnapshotJob, snapshotter_take_done
-from tenure._net.transport cimport transport_due_ns, transport_flush, transport_hang_up, transport_on_event, transport_tick
-from tenure._raft.holding cimport raft_want_grants
-from tenure._raft.lease_rule cimport is_sole_voter
-from tenure._raft.raft cimport raft_beat_along, raft_beats, raft_has_ready, raft_step_down
+from tenure._host.workers.compiled cimport (
+    JOB_IDENTIFY, JOB_WRITE, SnapshotJob, WriteJob, snapshotter_take_done, writer_take_done,
+)
+from tenure._net.compiled cimport transport_due_ns, transport_flush, transport_hang_up, transport_on_event, transport_tick
+from tenure._raft.compiled cimport (
+    is_sole_voter, raft_beat_along, raft_beats, raft_has_ready, raft_step_down, raft_want_grants,
+)
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport LEADER, OK
-from tenure._storage.error cimport StorageError
-from tenure._storage.wal cimport wal_error
+from tenure._storage.compiled cimport StorageError, wal_error
 
 cdef extern from "<sched.h>" nogil:
     int sched_yield() noexcept
@@ -437,6 +424,7 @@ cdef bint busy(Host* host) noexcept nogil:
 
 
 cdef void* loop_body(void* argument) noexcept nogil:
+    """The body of the thread; `argument` is the Host."""
     cdef Host* host = <Host*>argument
     cdef int64_t give_up_ns = 0
     cdef Pace pace

@@ -1,20 +1,16 @@
-"""Submissions: the requests that other threads make to a host's loop.
-
-The comment of each kind names the fields of `Submission` that the kind uses, or its answer. A *grant* is the leader's
-permission for a follower to read locally. A Python state machine begins a new *generation* whenever it restores a snapshot
-(`python_machine.pyx`).
-"""
+# Submissions: the requests that other threads make to a host's loop.
+#
+# The comment of each kind names the fields of `Submission` that the kind uses, or its answer. A *grant* is the leader's
+# permission for a follower to read locally. A Python state machine begins a new *generation* whenever it restores a snapshot
+# (`python_machine.pyx`).
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
-from tenure._core.lease cimport LeaseWord
-from tenure._core.queue cimport PushResult
-from tenure._host.group.member cimport Applied
-from tenure._host.host_state cimport Host
-from tenure._host.machines.python_machine cimport Pieces
-from tenure._host.state.waiter cimport Waiter
-from tenure._net.tls cimport TlsContext
+from tenure._core.compiled cimport LeaseWord, PushResult
+from tenure._host.machines.compiled cimport Pieces
+from tenure._host.state.compiled cimport Applied, Waiter
+from tenure._net.compiled cimport TlsContext
 
 cdef enum SubmissionKind:
     SUBMIT_PROPOSE = 1
@@ -87,5 +83,3 @@ cdef bint host_enqueue(Host* host, Submission* submission) noexcept nogil
 # Queues a Python state machine's report. A closed host accepts it until the loop has ended, since accepted calls wait for it.
 cdef PushResult host_report(Host* host, Submission* submission) noexcept nogil
 cdef void submission_free(Submission* submission) noexcept nogil
-# Handles up to MAX_SUBMISSIONS queued submissions. Returns how many.
-cdef size_t take_submissions(Host* host) noexcept nogil

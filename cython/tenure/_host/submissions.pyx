@@ -13,35 +13,26 @@ from libc.string cimport memcpy, memset
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._core.lease cimport lease_release
-from tenure._core.queue cimport PUSHED, PushResult, queue_pop_batch, queue_push
-from tenure._core.wakeup cimport loop_wakeup_notify
-from tenure._host.apply cimport member_applied
-from tenure._host.group.divergence cimport divergence_add
-from tenure._host.group.member cimport (
-    OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, Member, member_change, member_fail,
-    member_members, member_propose, member_read,
+from tenure._core.compiled cimport (
+    PUSHED, PushResult, clock_monotonic_ns, clock_now_ns, lease_release, loop_wakeup_notify, queue_pop_batch, queue_push,
 )
-from tenure._host.host_state cimport MAX_GROUPS, Host, replica_of
-from tenure._host.machines.hung_apply cimport is_known_to_hang
-from tenure._host.machines.python_machine cimport pieces_free
-from tenure._host.machines.skipped_commands cimport skipping_raised
-from tenure._host.peers.links cimport links_meet, links_peers
-from tenure._host.peers.peer_info cimport DATA_IDENTITY, peer_info_report
-from tenure._host.requests.evaluator cimport evaluator_propose
-from tenure._host.requests.forwarder cimport forwarder_submit
+from tenure._host.group.compiled cimport (
+    divergence_add, member_change, member_fail, member_members, member_propose, member_read,
+)
+from tenure._host.machines.compiled cimport is_known_to_hang, pieces_free, skipping_raised
+from tenure._host.peers.compiled cimport DATA_IDENTITY, links_meet, links_peers, peer_info_report
+from tenure._host.requests.compiled cimport Replica, evaluator_propose, forwarder_submit
 from tenure._host.requests.repetition cimport AWAIT_APPLY, DELIVER_NUMBERED, NUMBERED, REPEATABLE
-from tenure._host.requests.replica cimport Replica
-from tenure._host.snapshots.scheduling cimport snapshots_checked, snapshots_dumped, snapshots_request
+from tenure._host.snapshots.compiled cimport snapshots_checked, snapshots_dumped, snapshots_request
+from tenure._host.state.compiled cimport (
+    OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_HUNG_TARGET, OUTCOME_OK, OUTCOME_UNKNOWN, Caller, Member,
+    caller_take, waiter_answer,
+)
 from tenure._host.state.gauges cimport gauge_set
-from tenure._host.state.member_state cimport OUTCOME_HUNG_TARGET
-from tenure._host.state.waiter cimport Caller, caller_take, waiter_answer
-from tenure._net.tls cimport tls_context_release
-from tenure._net.transport cimport transport_send_data, transport_set_tls
-from tenure._raft.holding cimport raft_want_grants
-from tenure._raft.lease_rule cimport lease_add_dependent, lease_drop_dependent
-from tenure._raft.raft cimport raft_campaign, raft_step_down, raft_transfer
+from tenure._net.compiled cimport tls_context_release, transport_send_data, transport_set_tls
+from tenure._raft.compiled cimport (
+    lease_add_dependent, lease_drop_dependent, raft_campaign, raft_step_down, raft_transfer, raft_want_grants,
+)
 from tenure._raft.types cimport ERR_CHANGE_PENDING, ERR_MEMORY, LEADER, OK
 
 cdef enum:
@@ -251,6 +242,7 @@ cdef void sort_by_groups(Host* host, Submission** taken, size_t count) noexcept 
 
 
 cdef size_t take_submissions(Host* host) noexcept nogil:
+    """Handles up to MAX_SUBMISSIONS queued submissions. Returns how many."""
     cdef Submission* taken[MAX_SUBMISSIONS]
     cdef size_t count, i = 0, k, run
     cdef Replica* r

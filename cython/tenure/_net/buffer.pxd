@@ -1,9 +1,8 @@
-"""A growable run of bytes that is written at its end and consumed at its front. A zeroed struct is an empty one.
-
-Consuming moves an index, never bytes. What is left moves to the start of the memory only when room is needed and at least as
-much has been consumed as is left, so that every byte is moved at most once for a byte consumed. One thread at a time. Nothing
-here throws: no room (a bound, or no memory) is a null pointer.
-"""
+# A growable run of bytes that is written at its end and consumed at its front. A zeroed struct is an empty one.
+#
+# Consuming moves an index, never bytes. What is left moves to the start of the memory only when room is needed and at least as
+# much has been consumed as is left, so that every byte is moved at most once for a byte consumed. One thread at a time. Nothing
+# here throws: no room (a bound, or no memory) is a null pointer.
 
 
 cdef struct Buffer:

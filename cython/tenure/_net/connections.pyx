@@ -12,27 +12,14 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport strcmp, strncmp
 
-from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.compiled cimport RANK_VITAL, clock_monotonic_ns, takes_reserve
 from tenure._core.posix cimport (
     EAGAIN, EINTR, EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, close, epoll_ctl, epoll_event,
     errno,
 )
-from tenure._core.reserve cimport RANK_VITAL, takes_reserve
-from tenure._net.buffer cimport buffer_release
-from tenure._net.resolver cimport Lookup, resolver_descriptor, resolver_start, resolver_stop, resolver_take
-from tenure._net.route cimport (
-    DIAL_ERROR_BROKEN, DIAL_ERROR_TIMEOUT, DIAL_ERROR_TURNED_AWAY, ROUTE_ADDRESS, ROUTE_WAIT, DialError, RouteStep,
-    dial_error_of_errno, route_answer, route_failed, route_lost, route_needs_names, route_next,
-)
 from tenure._net.socket cimport (
     ECONNABORTED, EINPROGRESS, SHUT_RDWR, SOCK_CLOEXEC, SOCK_NONBLOCK, SOCK_STREAM, accept4, connect, shutdown, sockaddr,
     sockaddr_storage, socket, socklen_t,
-)
-from tenure._net.tcp cimport SocketAddress, tcp_set_receiving, tcp_set_sending
-from tenure._net.tls cimport tls_context_release, tls_free, tls_goodbye, tls_new
-from tenure._net.transport_state cimport (
-    CLOSE_CROWDED, CLOSE_ERROR, CLOSE_LOCAL, CLOSE_MEMORY, CLOSE_REFUSED, CLOSE_TIMEOUT, CONNECTING, OPEN, SECURING, SHAKING,
-    TRANSPORT_TOKEN_TAG, Connection, Peer, Transport,
 )
 
 cdef extern from "<netdb.h>" nogil:
@@ -75,6 +62,7 @@ cdef void leave(Transport* t) noexcept nogil:
 # ---- events
 
 cdef bint watch(Transport* t, int operation, int fd, uint64_t token, uint32_t events) noexcept nogil:
+    """Calls `epoll_ctl`. False: see `errno`."""
     cdef epoll_event event
     event.events = events
     event.data.u64 = token
@@ -86,6 +74,7 @@ cdef uint64_t token_of(uint32_t generation, uint32_t slot) noexcept nogil:
 
 
 cdef void want_writable(Transport* t, Connection* c, bint wanted) noexcept nogil:
+    """Enables or disables EPOLLOUT. May close the connection."""
     if c.blocked == wanted:
         return
     if watch(t, EPOLL_CTL_MOD, c.fd, c.token, EPOLLIN | EPOLLRDHUP | (EPOLLOUT if wanted else 0)):
@@ -108,7 +97,7 @@ cdef bint peer_source_host(Transport* t, uint64_t id, char* host, uint32_t capac
 
 
 cdef void note_error(Transport* t, Peer* peer) noexcept nogil:
-    """To be reported once, until the peer is connected with an empty queue again."""
+    """Reports the peer as unreachable, only once until it is connected with an empty queue again."""
     if not peer.reported:
         peer.reported = True
         peer.report_due = True
@@ -171,6 +160,7 @@ cdef DialError dial_error_of(int reason) noexcept nogil:
 
 
 cdef void connection_close(Transport* t, Connection* c, int reason) noexcept nogil:
+    """Closing twice is fine."""
     cdef Peer* peer = c.peer
     if c.fd < 0:
         return
@@ -255,6 +245,7 @@ cdef void dial(Transport* t, Peer* peer, int64_t monotonic_ns) noexcept nogil:
 
 
 cdef void take_answers(Transport* t) noexcept nogil:
+    """Takes the resolver's answers."""
     cdef int64_t monotonic_ns = clock_monotonic_ns()
     cdef Lookup* lookup = resolver_take(t.resolver)
     cdef Peer* peer

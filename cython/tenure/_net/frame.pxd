@@ -1,18 +1,17 @@
-"""Frames delimit the messages in the byte stream between two hosts. Pure functions; any thread.
-
-    offset  bytes
-    0       4       magic "TNRE"
-    4       1       version of this layout (1)
-    5       1       type
-    6       2       flags, none of them known yet: 0
-    8       4       group
-    12      4       length of the payload
-    16      4       CRC-32C of bytes 0 to 15 and the payload
-    20              payload
-
-Numbers are little-endian. The length is checked before anything is allocated for it, the checksum before the payload is
-read.
-"""
+# Frames delimit the messages in the byte stream between two hosts. Pure functions; any thread.
+#
+#     offset  bytes
+#     0       4       magic "TNRE"
+#     4       1       version of this layout (1)
+#     5       1       type
+#     6       2       flags, none of them known yet: 0
+#     8       4       group
+#     12      4       length of the payload
+#     16      4       CRC-32C of bytes 0 to 15 and the payload
+#     20              payload
+#
+# Numbers are little-endian. The length is checked before anything is allocated for it, the checksum before the payload is
+# read.
 
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 

@@ -1,30 +1,29 @@
-"""The handshake in which two hosts check each other's identity and incarnation. Pure functions, any thread.
-
-The dialler sends HELLO. The listener answers WELCOME with the same fields about itself, or REFUSED with a reason and
-closes. Both sides apply the same rules, so a dialler may also answer a WELCOME with REFUSED.
-
-A data directory counts its starts (synced before the first packet), and each process draws a nonce. Of two processes with
-one identity, the higher start counter wins. Equal counters mean a copied directory, and the second to connect is refused
-(H28). A process remembers its peers' incarnations until it exits. The refusal tells the host its highest known start
-counter, whether that start seems alive, and the last entry that it acknowledged (lease rule 11).
-
-HELLO and WELCOME: lowest and highest protocol version 2 bytes each, four zeros, cluster id 16, from 8, to 8, start counter 8,
-nonce 8. REFUSED: code 4, alive 4, start counter 8, term 8, index 8, group nonce 8. Numbers are little-endian. In a WELCOME both
-versions are the one that was chosen. These frames come before anything is agreed on, so they are read with more fields than are
-known here, and a REFUSED with fewer.
-
-Hosts with different numbers of groups would look for a key in different groups. So a WELCOME ends with the sender's number of
-groups (4 bytes), and the dialler compares it. Its REFUSED for that reason ends with its own number. Only the dialler sends
-messages, so this one check stops them all. A host that sends no number is accepted. Builds of protocol 1
-reject longer frames: they get no number, and no HELLO has one, since the dialler does not know the other build yet.
-
-| protocol | what it brought |
-| --- | --- |
-| 1 | |
-| 2 | messages carry the group's time and wall clocks, and may get more fields (message_codec.pxd) |
-
-A build from before the present log formats also says 1, but its messages are shorter: see `FIRST_MESSAGE_BYTES`.
-"""
+# The handshake in which two hosts check each other's identity and incarnation. Pure functions, any thread.
+#
+# The dialler sends HELLO. The listener answers WELCOME with the same fields about itself, or REFUSED with a reason and
+# closes. Both sides apply the same rules, so a dialler may also answer a WELCOME with REFUSED.
+#
+# A data directory counts its starts (synced before the first packet), and each process draws a nonce. Of two processes with
+# one identity, the higher start counter wins. Equal counters mean a copied directory, and the second to connect is refused
+# (H28). A process remembers its peers' incarnations until it exits. The refusal tells the host its highest known start
+# counter, whether that start seems alive, and the last entry that it acknowledged (lease rule 11).
+#
+# HELLO and WELCOME: lowest and highest protocol version 2 bytes each, four zeros, cluster id 16, from 8, to 8, start counter 8,
+# nonce 8. REFUSED: code 4, alive 4, start counter 8, term 8, index 8, group nonce 8. Numbers are little-endian. In a WELCOME
+# both versions are the one that was chosen. These frames come before anything is agreed on, so they are read with more fields
+# than are known here, and a REFUSED with fewer.
+#
+# Hosts with different numbers of groups would look for a key in different groups. So a WELCOME ends with the sender's number of
+# groups (4 bytes), and the dialler compares it. Its REFUSED for that reason ends with its own number. Only the dialler sends
+# messages, so this one check stops them all. A host that sends no number is accepted. Builds of protocol 1
+# reject longer frames: they get no number, and no HELLO has one, since the dialler does not know the other build yet.
+#
+# | protocol | what it brought |
+# | --- | --- |
+# | 1 | |
+# | 2 | messages carry the group's time and wall clocks, and may get more fields (message_codec.pxd) |
+#
+# A build from before the present log formats also says 1, but its messages are shorter: see `FIRST_MESSAGE_BYTES`.
 
 from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
 

@@ -1,21 +1,20 @@
-"""Messages of the Raft core as bytes. Pure functions, any thread.
-
-    offset  bytes
-    0       1       type            4       4       number of entries
-    1       1       reject          8       80      from, to, term, index, log_term, commit, reject_hint, round, read_id,
-    2       1       has a snapshot                  release_term
-    3       1       refusal, and    88      32      nonce, founders, word_term, word_index
-                    128: to_voter   120     40      stamp, promise, promised, peer_clock, remaining (nanoseconds)
-    160             from version 2 on, more fields: how many bytes they have 4, then time 8, wall 8 (nanoseconds),
-                    instance 8, fresh 8 (nanoseconds), fresh_index 8, grant 8 (nanoseconds)
-                    entries: term 8, index 8, payload bytes 4, kind 1, three zeros, payload
-                    snapshot: index 8, term 8, auto_leave 1, numbers of voters, outgoing, learners and learners_next 1 each,
-                    three zeros, the ids in that order
-
-Numbers are little-endian. The version is that of the protocol which both hosts agreed on (handshake.pxd). Every message has
-one encoding in a version, and nothing else decodes, except for the fields at 160: a reader takes those that it knows,
-skips what follows them, and takes 0 for those that are missing. So a later build may add a field without a new version.
-"""
+# Messages of the Raft core as bytes. Pure functions, any thread.
+#
+#     offset  bytes
+#     0       1       type            4       4       number of entries
+#     1       1       reject          8       80      from, to, term, index, log_term, commit, reject_hint, round, read_id,
+#     2       1       has a snapshot                  release_term
+#     3       1       refusal, and    88      32      nonce, founders, word_term, word_index
+#                     128: to_voter   120     40      stamp, promise, promised, peer_clock, remaining (nanoseconds)
+#     160             from version 2 on, more fields: how many bytes they have 4, then time 8, wall 8 (nanoseconds),
+#                     instance 8, fresh 8 (nanoseconds), fresh_index 8, grant 8 (nanoseconds)
+#                     entries: term 8, index 8, payload bytes 4, kind 1, three zeros, payload
+#                     snapshot: index 8, term 8, auto_leave 1, numbers of voters, outgoing, learners and learners_next 1 each,
+#                     three zeros, the ids in that order
+#
+# Numbers are little-endian. The version is that of the protocol which both hosts agreed on (handshake.pxd). Every message has
+# one encoding in a version, and nothing else decodes, except for the fields at 160: a reader takes those that it knows,
+# skips what follows them, and takes 0 for those that are missing. So a later build may add a field without a new version.
 
 from libc.stdint cimport uint16_t, uint64_t
 

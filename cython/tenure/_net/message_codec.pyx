@@ -15,8 +15,8 @@ from tenure._core.blob cimport BlobBlock, blob_block_add, blob_block_new, blob_b
 from tenure._core.vec cimport Vec
 from tenure._net.wire cimport wire_get16, wire_get32, wire_get64, wire_put32, wire_put64
 from tenure._raft.types cimport (
-    ENTRY_HOST, MAX_MEMBERS, MSG_APP, MSG_GRANT, MSG_SNAP, NO_MEMBER, REFUSED_BEHIND, Configuration, Entry,
-    Snapshot, entry_bytes, message_release,
+    ENTRY_HOST, MAX_MEMBERS, MSG_APP, MSG_GRANT, MSG_SNAP, NO_MEMBER, REFUSED_BEHIND, Configuration, Entry, Snapshot,
+    entry_bytes, message_release,
 )
 
 cdef enum:

@@ -1,10 +1,9 @@
-"""The OpenSSL that Python's `ssl` module has loaded, as a table of its functions. Private to `tls.pyx`.
-
-A second copy of OpenSSL in one process is a known source of crashes, where one finds the other's functions. So none is
-linked: the functions are looked up through the file of `_ssl`, which knows which library is the interpreter's. The
-system's library is loaded only if the interpreter's is compiled in and hidden, so that the two cannot be confused. The
-table is filled once, before the first context, and never changes; any thread may call what is in it.
-"""
+# The OpenSSL that Python's `ssl` module has loaded, as a table of its functions. Private to `tls.pyx`.
+#
+# A second copy of OpenSSL in one process is a known source of crashes, where one finds the other's functions. So none is
+# linked: the functions are looked up through the file of `_ssl`, which knows which library is the interpreter's. The
+# system's library is loaded only if the interpreter's is compiled in and hidden, so that the two cannot be confused. The
+# table is filled once, before the first context, and never changes; any thread may call what is in it.
 
 from libc.stdint cimport uint64_t
 
@@ -83,8 +82,3 @@ cdef struct OpenSsl:
     void (*ERR_clear_error)() noexcept nogil
     unsigned long (*ERR_peek_error)() noexcept nogil
     const char* (*ERR_reason_error_string)(unsigned long code) noexcept nogil
-
-# The table, once `openssl_load` has returned.
-cdef const OpenSsl* openssl() noexcept nogil
-# With the GIL. Raises TlsUnavailable.
-cdef int openssl_load() except -1

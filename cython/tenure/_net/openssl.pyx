@@ -35,10 +35,12 @@ _loading = threading.Lock()
 
 
 cdef const OpenSsl* openssl() noexcept nogil:
+    """The table, once `openssl_load` has returned."""
     return &table
 
 
 cdef int openssl_load() except -1:
+    """With the GIL. Raises TlsUnavailable."""
     global loaded
     with _loading:
         if not loaded:

@@ -3,29 +3,16 @@
 TLS comes first, if there are credentials. Then the dialler sends HELLO and the listener WELCOME, each with identity,
 start counter and nonce (`handshake.pxd` checks them). A refused host is told why; a plaintext refusal is distinguishable
 from TLS. A host of this cluster that is not a peer yet may send one frame, its introduction, before it is refused.
+
+Each step may close the connection and call back.
 """
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memset
 
-from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
+from tenure._core.compiled cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.posix cimport EINTR, EPOLLIN, EPOLLRDHUP, EPOLL_CTL_MOD, errno
-from tenure._net.connections cimport connection_close, find_peer, redial_soon, want_writable, watch
-from tenure._net.frame cimport FRAME_HEADER_BYTES, FRAME_HELLO, FRAME_REFUSED, FRAME_WELCOME, Frame, frame_seal
-from tenure._net.handshake cimport (
-    GROUPS_BYTES, HELLO_BYTES, REFUSAL_CLUSTER, REFUSAL_CREDENTIALS, REFUSAL_GROUPS, REFUSAL_MEMBER, REFUSAL_NEWER,
-    REFUSAL_NONE, REFUSAL_OLDER, REFUSAL_VERSION, Hello, Refusal, Refused, hello_check, hello_decode, hello_encode,
-    incarnation_check, refused_decode, refused_encode,
-)
-from tenure._net.route cimport dial_error_of_errno, route_failed, route_reached
 from tenure._net.socket cimport SHUT_WR, SOL_SOCKET, SO_ERROR, getsockopt, recv, shutdown, socklen_t
-from tenure._net.tls cimport (
-    TLS_IN_THE_CLEAR, TLS_REFUSED, TLS_SECURE, TLS_WAS_REFUSED, stream_send, tls_free, tls_shake, tls_wants_writable,
-)
-from tenure._net.transport_state cimport (
-    CLOSE_BAD_MESSAGE, CLOSE_ERROR, CLOSE_INTRODUCED, CLOSE_REFUSED, CLOSE_SUPERSEDED, INTRODUCING, OPEN, SECURING, SHAKING,
-    Connection, Peer, Transport,
-)
 
 cdef enum:
     # Time per pass for handshakes with unknown hosts; the rest waits for the next pass.
@@ -36,6 +23,7 @@ cdef enum:
 # ---- TLS
 
 cdef void finish_connecting(Transport* t, Connection* c) noexcept nogil:
+    """Call when the dialler's TCP connect has finished."""
     cdef int error = 0
     cdef socklen_t bytes = sizeof(error)
     if getsockopt(c.fd, SOL_SOCKET, SO_ERROR, &error, &bytes) != 0 or error != 0:
@@ -52,7 +40,7 @@ cdef void finish_connecting(Transport* t, Connection* c) noexcept nogil:
 
 
 cdef void secure(Transport* t, Connection* c) noexcept nogil:
-    """Do one step of the TLS handshake."""
+    """Do one step of the TLS handshake, as the dialler."""
     tls_shake(c.tls)
     if c.tls.state == TLS_SECURE:
         want_writable(t, c, False)
@@ -67,7 +55,9 @@ cdef void secure(Transport* t, Connection* c) noexcept nogil:
 
 
 cdef void secure_stranger(Transport* t, Connection* c) noexcept nogil:
-    """If no time is left, the event stays pending until the next pass."""
+    """Do one step of the TLS handshake, as the listener. If no time is left, the event stays pending until the next
+    pass.
+    """
     cdef int64_t began_ns
     if t.strangers_ns < STRANGERS_NS:
         began_ns = clock_monotonic_ns()
@@ -158,7 +148,9 @@ cdef void on_refused(Transport* t, Connection* c, const Frame* frame) noexcept n
 
 
 cdef void refuse_first_build(Transport* t, Connection* c) noexcept nogil:
-    """The handshake succeeded because it uses the same protocol number, but its messages cannot be read."""
+    """Refuses a peer whose messages this build cannot read. Its handshake succeeded, since it has the same protocol
+    number.
+    """
     cdef Hello theirs
     memset(&theirs, 0, sizeof(theirs))
     theirs.from_ = c.peer.id
@@ -223,6 +215,7 @@ cdef bint may_meet(const Transport* t, const Hello* theirs) noexcept nogil:
 
 
 cdef void on_hello(Transport* t, Connection* c, const Frame* frame) noexcept nogil:
+    """Handles a complete HELLO. Like the handlers below, it expects a state that allows its frame."""
     cdef Hello theirs
     cdef Hello mine = t.identity
     cdef Peer* peer

@@ -1,17 +1,14 @@
-"""The resolver: a thread that looks names up, for a loop that must not wait for that.
-
-The loop asks and takes answers; the descriptor becomes readable when there are some. The thread touches only its
-lookups, and never Python. The queue is bounded: a lookup that does not fit is refused, and requested again with the
-next dial.
-"""
+# The resolver: a thread that looks names up, for a loop that must not wait for that.
+#
+# The loop asks and takes answers; the descriptor becomes readable when there are some. The thread touches only its
+# lookups, and never Python. The queue is bounded: a lookup that does not fit is refused, and requested again with the
+# next dial.
 
 from libc.stdint cimport uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
+from tenure._core.compiled cimport LoopWakeup, Queue, Wakeup
 from tenure._core.posix cimport pthread_t
-from tenure._core.queue cimport Queue
-from tenure._core.wakeup cimport LoopWakeup, Wakeup
-from tenure._net.tcp cimport SocketAddress
 
 cdef enum:
     NAME_BYTES = 256            # a name has at most 253 characters, and a terminating zero
@@ -41,14 +38,3 @@ cdef extern from "tenure/_net/resolver.hpp" namespace "tenure" nogil:
 
     Resolver* resolver_new() noexcept
     void resolver_delete(Resolver* resolver) noexcept
-
-
-cdef Resolver* resolver_start() noexcept nogil              # null without memory, descriptor or thread
-cdef int resolver_descriptor(const Resolver* resolver) noexcept nogil       # for epoll, EPOLLIN
-# Queues a lookup and returns its number; 0 if the queue is full or memory is short.
-cdef uint64_t resolver_ask(Resolver* resolver, uint64_t peer, const char* name) noexcept nogil
-# Call once the descriptor is readable, until it returns null. The caller frees each result with `free`.
-cdef Lookup* resolver_take(Resolver* resolver) noexcept nogil
-# Ends the thread and joins it. Null is fine. A running lookup cannot be interrupted, so after a moment the thread is
-# detached.
-cdef void resolver_stop(Resolver* resolver) noexcept nogil

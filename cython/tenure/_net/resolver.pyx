@@ -9,12 +9,11 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, memset, strlen
 from libcpp.atomic cimport memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._core.posix cimport pthread_detach, pthread_join, thread_start
-from tenure._core.queue cimport PUSHED, queue_free, queue_open, queue_pop_batch, queue_push
-from tenure._core.wakeup cimport (
-    loop_wakeup_arm, loop_wakeup_close, loop_wakeup_drain, loop_wakeup_notify, loop_wakeup_open, wakeup_notify, wakeup_wait,
+from tenure._core.compiled cimport (
+    PUSHED, clock_monotonic_ns, loop_wakeup_arm, loop_wakeup_close, loop_wakeup_drain, loop_wakeup_notify, loop_wakeup_open,
+    queue_free, queue_open, queue_pop_batch, queue_push, wakeup_notify, wakeup_wait,
 )
+from tenure._core.posix cimport pthread_detach, pthread_join, thread_start
 from tenure._net.socket cimport SOCK_STREAM, addrinfo, freeaddrinfo, getaddrinfo, sockaddr_storage
 
 cdef enum:
@@ -71,6 +70,7 @@ cdef void* resolver_body(void* argument) noexcept nogil:
 
 
 cdef Resolver* resolver_start() noexcept nogil:
+    """Null without memory, descriptor or thread."""
     cdef Resolver* resolver = resolver_new()
     if resolver == NULL:
         return NULL
@@ -88,10 +88,12 @@ cdef Resolver* resolver_start() noexcept nogil:
 
 
 cdef int resolver_descriptor(const Resolver* resolver) noexcept nogil:
+    """The descriptor to watch for EPOLLIN."""
     return resolver.loop.descriptor
 
 
 cdef uint64_t resolver_ask(Resolver* resolver, uint64_t peer, const char* name) noexcept nogil:
+    """Queues a lookup and returns its number; 0 if the queue is full or memory is short."""
     cdef Lookup* lookup
     cdef size_t size = strlen(name)
     if resolver.under_way >= LOOKUPS or size >= NAME_BYTES:
@@ -112,6 +114,7 @@ cdef uint64_t resolver_ask(Resolver* resolver, uint64_t peer, const char* name) 
 
 
 cdef Lookup* resolver_take(Resolver* resolver) noexcept nogil:
+    """Call once the descriptor is readable, until it returns null. The caller frees each result with `free`."""
     cdef void* lookup = NULL
     if queue_pop_batch(&resolver.answered, &lookup, 1) == 0:
         loop_wakeup_drain(&resolver.loop)
@@ -123,6 +126,9 @@ cdef Lookup* resolver_take(Resolver* resolver) noexcept nogil:
 
 
 cdef void resolver_stop(Resolver* resolver) noexcept nogil:
+    """Ends the thread and joins it. Null is fine. A running lookup cannot be interrupted, so after a moment the thread
+    is detached.
+    """
     if resolver == NULL:
         return
     # release: pairs with the acquire in resolver_body

@@ -1,8 +1,7 @@
-"""The Redis protocol (RESP): parses requests from a client's input and appends replies. One thread at a time.
-
-Nothing here interprets commands. Arguments are offsets from the start of the request, never copies, so the input buffer
-may move between calls.
-"""
+# The Redis protocol (RESP): parses requests from a client's input and appends replies. One thread at a time.
+#
+# Nothing here interprets commands. Arguments are offsets from the start of the request, never copies, so the input buffer
+# may move between calls.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 

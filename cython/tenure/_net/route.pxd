@@ -1,15 +1,11 @@
-"""A route: a peer's possible addresses, and which to try next. Loop thread only.
-
-A peer has up to three destinations, each a host and a port. A host is a numeric address, or a name that may have several.
-One round tries every address of every destination, starting with the one that worked last. Names are resolved again in
-each round. If that fails, the previous addresses are used, so that a DNS outage does not cut off a peer. The handshake
-detects if another program answers there.
-"""
+# A route: a peer's possible addresses, and which to try next. Loop thread only.
+#
+# A peer has up to three destinations, each a host and a port. A host is a numeric address, or a name that may have several.
+# One round tries every address of every destination, starting with the one that worked last. Names are resolved again in
+# each round. If that fails, the previous addresses are used, so that a DNS outage does not cut off a peer. The handshake
+# detects if another program answers there.
 
 from libc.stdint cimport int32_t, int64_t, uint16_t, uint32_t, uint64_t
-
-from tenure._net.resolver cimport NAME_ADDRESSES, NAME_BYTES, Lookup, Resolver
-from tenure._net.tcp cimport SocketAddress
 
 cdef enum:
     ROUTE_DESTINATIONS = 3
@@ -54,18 +50,4 @@ cdef struct Route:
     Destination met
     int64_t lookup_deadline_ns  # CLOCK_MONOTONIC: deadline of the current name lookup; 0: not started
 
-# False when a host is empty or too long; the route is as it was.
-cdef bint route_set(Route* route, const Destination* destinations, uint32_t count) noexcept nogil
 cdef bint route_has(const Route* route, const Destination* destinations, uint32_t count) noexcept nogil
-# Whether a name must be resolved before dialling.
-cdef bint route_needs_names(const Route* route) noexcept nogil
-# `resolver` may be null: no thread could be started.
-cdef RouteStep route_next(
-    Route* route, Resolver* resolver, uint64_t peer, int64_t monotonic_ns, const SocketAddress** address) noexcept nogil
-# True if a destination was waiting for this answer.
-cdef bint route_answer(Route* route, const Lookup* lookup) noexcept nogil
-cdef void route_failed(Route* route, DialError error) noexcept nogil
-cdef void route_reached(Route* route) noexcept nogil
-# The connection is gone: start a new round, and resolve names again.
-cdef void route_lost(Route* route) noexcept nogil
-cdef DialError dial_error_of_errno(int code) noexcept nogil

@@ -4,11 +4,9 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memchr, memcmp, memset, strcmp
 
 from tenure._core.posix cimport ETIMEDOUT
-from tenure._net.resolver cimport NAME_BYTES, Lookup, Resolver, resolver_ask
 from tenure._net.socket cimport (
     EADDRNOTAVAIL, EAI_AGAIN, EAI_FAIL, EAI_MEMORY, EAI_SYSTEM, ECONNREFUSED, EHOSTUNREACH, ENETUNREACH,
 )
-from tenure._net.tcp cimport SocketAddress, tcp_resolve, tcp_set_port
 
 cdef enum:
     LOOKUP_TIMEOUT_NS = 1000000000    # for a name, before the addresses of its last answer are tried
@@ -46,6 +44,7 @@ cdef bint route_has(const Route* route, const Destination* destinations, uint32_
 
 
 cdef bint route_set(Route* route, const Destination* destinations, uint32_t count) noexcept nogil:
+    """False when a host is empty or too long; the route is as it was."""
     cdef DestinationState* destination
     cdef uint32_t i
     if count == 0 or count > ROUTE_DESTINATIONS:
@@ -67,6 +66,7 @@ cdef bint route_set(Route* route, const Destination* destinations, uint32_t coun
 
 
 cdef bint route_needs_names(const Route* route) noexcept nogil:
+    """Whether a name must be resolved before dialling."""
     cdef uint32_t i
     for i in range(route.count):
         if not route.destinations[i].numeric:
@@ -99,6 +99,7 @@ cdef bint is_ready(
 cdef RouteStep route_next(
         Route* route, Resolver* resolver, uint64_t peer, int64_t monotonic_ns, const SocketAddress** address
 ) noexcept nogil:
+    """`resolver` may be null: no thread could be started."""
     cdef DestinationState* destination
     while route.tried < route.count:
         destination = present(route)
@@ -125,6 +126,7 @@ cdef inline bint is_of_names(int32_t last_error) noexcept nogil:
 
 
 cdef bint route_answer(Route* route, const Lookup* lookup) noexcept nogil:
+    """True if a destination was waiting for this answer."""
     cdef DestinationState* destination = NULL
     cdef SocketAddress other
     cdef bint silent
@@ -175,6 +177,7 @@ cdef void route_reached(Route* route) noexcept nogil:
 
 
 cdef void route_lost(Route* route) noexcept nogil:
+    """The connection is gone: start a new round, and resolve names again."""
     cdef uint32_t i
     for i in range(route.count):
         route.destinations[i].answered = False

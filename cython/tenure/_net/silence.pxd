@@ -1,15 +1,10 @@
-"""Notices a peer from which nothing arrives, and replaces the connections to it. Loop thread only.
-
-A proxy can keep a connection open and carry nothing. It acknowledges the bytes and answers TCP's probes, so only the receiver
-can notice. Hosts of every release greet each peer every two seconds, and any byte counts, so a slow link is not silent.
-
-Times here are sums of the intervals between ticks, each counted as at most a second. So a pause of this process, during which
-the peer's bytes wait in the socket, is not taken for silence.
-"""
-
-from libc.stdint cimport int64_t
-
-from tenure._net.transport_state cimport Peer, Transport
+# Notices a peer from which nothing arrives, and replaces the connections to it. Loop thread only.
+#
+# A proxy can keep a connection open and carry nothing. It acknowledges the bytes and answers TCP's probes, so only the receiver
+# can notice. Hosts of every release greet each peer every two seconds, and any byte counts, so a slow link is not silent.
+#
+# Times here are sums of the intervals between ticks, each counted as at most a second. So a pause of this process, during which
+# the peer's bytes wait in the socket, is not taken for silence.
 
 cdef enum:
     SILENCE_NS = 6000000000         # three greetings
@@ -17,8 +12,3 @@ cdef enum:
 cdef inline void silence_heard(Peer* peer) noexcept nogil:
     peer.silence.unheard_ns = peer.silence.waited_ns = 0
     peer.statistics.is_silent = False
-
-# Closes both connections of each peer that has been silent for SILENCE_NS. The caller must have called `enter`.
-cdef void silence_tick(Transport* t, int64_t monotonic_ns) noexcept nogil
-# Replaces the connection to a peer which reports that nothing arrives on it. The caller must have called `enter`.
-cdef void silence_reported(Transport* t, Peer* peer) noexcept nogil

@@ -2,9 +2,7 @@
 
 from libc.stdint cimport int64_t
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._net.connections cimport connection_close
-from tenure._net.transport_state cimport CLOSE_SILENT, OPEN, Peer, Transport
+from tenure._core.compiled cimport clock_monotonic_ns
 
 cdef enum:
     LONGEST_GAP_NS = 1000000000
@@ -28,6 +26,7 @@ cdef void replace(Transport* t, Peer* peer) noexcept nogil:
 
 
 cdef void silence_tick(Transport* t, int64_t monotonic_ns) noexcept nogil:
+    """Closes both connections of each peer that has been silent for SILENCE_NS. The caller must have called `enter`."""
     cdef int64_t passed_ns = min(monotonic_ns - t.ticked_ns, <int64_t>LONGEST_GAP_NS) if t.ticked_ns else 0
     cdef Peer* peer
     cdef size_t i = 0
@@ -44,6 +43,7 @@ cdef void silence_tick(Transport* t, int64_t monotonic_ns) noexcept nogil:
 
 
 cdef void silence_reported(Transport* t, Peer* peer) noexcept nogil:
+    """Replaces the connection to a peer which reports that nothing arrives on it. The caller must have called `enter`."""
     # A young connection is not the one that the report means. It is there if both hosts have noticed silence.
     if is_connected(peer) and clock_monotonic_ns() - peer.outbound.since_ns >= SILENCE_NS // 2:
         connection_close(t, peer.outbound, CLOSE_SILENT)

@@ -1,4 +1,4 @@
-"""Addresses and options of TCP sockets."""
+# Addresses and options of TCP sockets.
 
 from libc.stdint cimport uint16_t
 
@@ -10,8 +10,3 @@ cdef struct SocketAddress:
 
 # Parses a numeric address, never a name. False if it is invalid.
 cdef bint tcp_resolve(const char* address, uint16_t port, sockaddr_storage* into, socklen_t* bytes) noexcept nogil
-# False when it is neither IPv4 nor IPv6.
-cdef bint tcp_set_port(sockaddr_storage* address, uint16_t port) noexcept nogil
-# Options of the connections between hosts, each of which carries messages one way. They end when the other side is gone.
-cdef void tcp_set_sending(int fd) noexcept nogil
-cdef void tcp_set_receiving(int fd) noexcept nogil

@@ -4,7 +4,7 @@ from libc.stdint cimport uint16_t
 from libc.string cimport memcpy, memset
 
 from tenure._net.socket cimport (
-    AF_INET, AF_INET6, AI_NUMERICHOST, IPPROTO_TCP, SO_KEEPALIVE, SOCK_STREAM, SOL_SOCKET, TCP_KEEPCNT, TCP_KEEPIDLE,
+    AF_INET, AF_INET6, AI_NUMERICHOST, IPPROTO_TCP, SOCK_STREAM, SOL_SOCKET, SO_KEEPALIVE, TCP_KEEPCNT, TCP_KEEPIDLE,
     TCP_KEEPINTVL, TCP_NODELAY, TCP_USER_TIMEOUT, addrinfo, freeaddrinfo, getaddrinfo, htons, setsockopt, sockaddr_in,
     sockaddr_in6, sockaddr_storage, socklen_t,
 )
@@ -20,6 +20,7 @@ cdef enum:
 
 
 cdef bint tcp_set_port(sockaddr_storage* address, uint16_t port) noexcept nogil:
+    """False when it is neither IPv4 nor IPv6."""
     if address.ss_family == AF_INET:
         (<sockaddr_in*>address).sin_port = htons(port)
     elif address.ss_family == AF_INET6:
@@ -50,9 +51,10 @@ cdef void set_option(int fd, int level, int name, int value) noexcept nogil:
 
 
 cdef void tcp_set_sending(int fd) noexcept nogil:
-    """This connection is never idle, since hosts send their roster every two seconds.
+    """Sets the options of a connection that carries messages to another host, so that it ends when that host is gone.
 
-    Unacknowledged data shows that it is dead.
+    This connection is never idle, since hosts send their roster every two seconds. Unacknowledged data shows that it is
+    dead.
     """
     set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1)
     set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, USER_TIMEOUT_MS)

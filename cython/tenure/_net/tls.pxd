@@ -1,14 +1,13 @@
-"""Non-blocking TLS for the sockets of an event loop, whatever protocol they carry.
-
-A `TlsContext` defines the authentication. Members use a shared secret (a TLS 1.3 external key, which authenticates both
-sides and reveals nothing to an eavesdropper), or certificates of their own authority. Servers show clients a certificate.
-A context is immutable and reference-counted, and threads may share it.
-
-A `Tls` is one connection's half, used by one thread at a time. It does not own the socket. `stream_receive` and
-`stream_send` are recv() and send() for a connection with or without one: they return what those return, and say EAGAIN or
-EPROTO in `errno`. The first calls do the handshake transparently. Nothing but the struct is allocated for a connection
-that sends nothing, and no more than one handshake needs before the other side has authenticated.
-"""
+# Non-blocking TLS for the sockets of an event loop, whatever protocol they carry.
+#
+# A `TlsContext` defines the authentication. Members use a shared secret (a TLS 1.3 external key, which authenticates both
+# sides and reveals nothing to an eavesdropper), or certificates of their own authority. Servers show clients a certificate.
+# A context is immutable and reference-counted, and threads may share it.
+#
+# A `Tls` is one connection's half, used by one thread at a time. It does not own the socket. `stream_receive` and
+# `stream_send` are recv() and send() for a connection with or without one: they return what those return, and say EAGAIN or
+# EPROTO in `errno`. The first calls do the handshake transparently. Nothing but the struct is allocated for a connection
+# that sends nothing, and no more than one handshake needs before the other side has authenticated.
 
 from libc.stdint cimport int32_t, uint32_t
 
@@ -60,19 +59,13 @@ cdef struct Tls:
 cdef void tls_context_release(TlsContext* context) noexcept nogil
 # Null without memory. `choice`, modulo the number of secrets, selects the one that a dialler presents.
 cdef Tls* tls_new(TlsContext* context, int fd, bint dialled, uint32_t choice) noexcept nogil
-# Does at most one step of the handshake. `state` has the result.
-cdef void tls_shake(Tls* tls) noexcept nogil
 cdef ssize_t tls_receive(Tls* tls, void* into, size_t capacity) noexcept nogil
 cdef ssize_t tls_send(Tls* tls, const void* bytes, size_t count) noexcept nogil
 # Bytes that were taken from the socket and not handed out yet: no event will report them. They may be the beginning of
 # a record whose rest is to come; then the next receive says EAGAIN.
 cdef bint tls_holds_bytes(const Tls* tls) noexcept nogil
-# Off: no more is taken from the socket than the record that is being read needs. On once the connection is secure.
-cdef void tls_read_ahead(Tls* tls, bint ahead) noexcept nogil
 # Whether a handshake step is waiting for the socket to become writable.
 cdef bint tls_wants_writable(const Tls* tls) noexcept nogil
-# Whether `context` would still accept this connection's credentials.
-cdef bint tls_still_trusted(const Tls* tls, const TlsContext* context) noexcept nogil
 # Tells the other side that nothing more will come. Best effort.
 cdef void tls_goodbye(Tls* tls) noexcept nogil
 # Null is fine. The socket is the caller's.

@@ -14,13 +14,6 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcmp, memcpy
 
 from tenure._core.posix cimport EAGAIN, EINTR
-from tenure._net.openssl cimport (
-    ERR_ALERT, ERR_REASONS, SSL_CTRL_MODE, SSL_CTRL_SET_MIN_PROTO_VERSION, SSL_CTRL_SET_SESS_CACHE_MODE, SSL_ERROR_SSL,
-    SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE, SSL_ERROR_ZERO_RETURN, SSL_FILETYPE_PEM, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER,
-    SSL_MODE_ENABLE_PARTIAL_WRITE, SSL_MODE_RELEASE_BUFFERS, SSL_OP_NO_COMPRESSION, SSL_OP_NO_RENEGOTIATION, SSL_OP_NO_TICKET,
-    SSL_VERIFY_FAIL_IF_NO_PEER_CERT, SSL_VERIFY_NONE, SSL_VERIFY_PEER, SSL_WRITING, TLS1_2_VERSION, TLS1_3_VERSION, openssl,
-    openssl_load,
-)
 from tenure._net.socket cimport EPROTO, MSG_PEEK, recv
 
 import os
@@ -269,6 +262,7 @@ cdef ssize_t translate_error(Tls* tls, int result) noexcept nogil:
 
 
 cdef void tls_shake(Tls* tls) noexcept nogil:
+    """Does at most one step of the handshake. `state` has the result."""
     cdef int result
     if tls.state >= TLS_SECURE or not hears_tls(tls) or (tls.ssl == NULL and not begin(tls)):
         return
@@ -285,6 +279,7 @@ cdef void tls_shake(Tls* tls) noexcept nogil:
 
 
 cdef void tls_read_ahead(Tls* tls, bint ahead) noexcept nogil:
+    """Off: no more is taken from the socket than the record that is being read needs. On once the connection is secure."""
     if tls != NULL and tls.state == TLS_SECURE and tls.reads_ahead != ahead:
         tls.reads_ahead = ahead
         openssl().SSL_set_read_ahead(tls.ssl, ahead)
@@ -322,6 +317,7 @@ cdef bint tls_wants_writable(const Tls* tls) noexcept nogil:
 
 
 cdef bint tls_still_trusted(const Tls* tls, const TlsContext* context) noexcept nogil:
+    """Whether `context` would still accept this connection's credentials."""
     cdef uint32_t i
     if tls.context.secrets_count == 0 and context.secrets_count == 0:
         return True                                       # certificates are only checked during the handshake

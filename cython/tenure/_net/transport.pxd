@@ -1,29 +1,23 @@
-"""Peers over TCP, driven by the host's loop. Only the loop thread calls anything here.
-
-A host dials each of its peers and sends on the connection that it dialled; from a connection that it accepted it only
-reads. So each pair of hosts has two connections, and neither side has to agree with the other on which one to keep. A
-connection carries frames (`frame.pxd`): a handshake (`handshake.pxd`), then messages (`message_codec.pxd`).
-
-The transport owns its sockets, buffers and peers; the epoll descriptor is the caller's. It promises nothing about delivery: a
-message whose peer is not connected, or that does not fit its peer's queue, is dropped, counted and reported once per
-outage. It never blocks, starts no thread, and allocates nothing that a stranger's bytes ask for.
-
-A host that is not a peer yet, but knows the ids of the cluster and of this host, may send its roster before it is refused
-(`introduced`). So a member can rejoin even if all members that it knew were replaced.
-
-Callbacks come from `transport_on_event` (all), `transport_flush` and `transport_tick` (`unreachable`, `disconnected` and
-`fell_silent`), never from inside `transport_send`. A callback may call everything here, `transport_close` included.
-"""
+# Peers over TCP, driven by the host's loop. Only the loop thread calls anything here.
+#
+# A host dials each of its peers and sends on the connection that it dialled; from a connection that it accepted it only
+# reads. So each pair of hosts has two connections, and neither side has to agree with the other on which one to keep. A
+# connection carries frames (`frame.pxd`): a handshake (`handshake.pxd`), then messages (`message_codec.pxd`).
+#
+# The transport owns its sockets, buffers and peers; the epoll descriptor is the caller's. It promises nothing about delivery: a
+# message whose peer is not connected, or that does not fit its peer's queue, is dropped, counted and reported once per
+# outage. It never blocks, starts no thread, and allocates nothing that a stranger's bytes ask for.
+#
+# A host that is not a peer yet, but knows the ids of the cluster and of this host, may send its roster before it is refused
+# (`introduced`). So a member can rejoin even if all members that it knew were replaced.
+#
+# Callbacks come from `transport_on_event` (all), `transport_flush` and `transport_tick` (`unreachable`, `disconnected` and
+# `fell_silent`), never from inside `transport_send`. A callback may call everything here, `transport_close` included.
 
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
-from tenure._net.route cimport Destination, Route
-from tenure._net.tls cimport TlsContext
-# Re-exported for callers.
-from tenure._net.transport_state cimport (
-    CLOSE_REASONS, TRANSPORT_TOKEN_TAG, PeerStatistics, Transport, TransportCallbacks, TransportConfig, TransportStatistics,
-)
 from tenure._raft.types cimport Message
+# Re-exported for callers.
 
 # Listens. Null with an errno in `error`.
 cdef Transport* transport_open(const TransportConfig* config, const TransportCallbacks* callbacks, int* error) noexcept nogil

@@ -7,54 +7,19 @@ earlier (a promise must start after the last byte was read: lease rule 2, H08), 
 may have spent long on others in between.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t, uint16_t, uint32_t, uint64_t, uint8_t
+from libc.stdint cimport INT64_MAX, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy
 
-from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
+from tenure._core.compiled cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.posix cimport (
     EAGAIN, EINTR, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, close,
     errno,
 )
 from tenure._core.vec cimport Vec
-from tenure._net.buffer cimport (
-    Buffer, buffer_commit, buffer_consume, buffer_free_bytes, buffer_front, buffer_release, buffer_reserve, buffer_size,
-)
-from tenure._net.connections cimport (
-    BACKOFF_START_NS, LISTENER_SLOT, RESOLVER_SLOT, accept_some, connection_close, dial, enter, find_peer, leave, note_error,
-    redial_soon, take_answers, token_of, want_writable, watch,
-)
-from tenure._net.frame cimport (
-    FRAME_DATA, FRAME_HEADER_BYTES, FRAME_HELLO, FRAME_INCOMPLETE, FRAME_MESSAGE, FRAME_REFUSED, FRAME_WELCOME, FRAME_WHOLE,
-    Frame, FrameResult, frame_parse, frame_seal,
-)
-from tenure._net.handshake cimport FIRST_MESSAGE_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN
-from tenure._net.message_codec cimport (
-    CODEC_MALFORMED, CODEC_NO_MEMORY, CODEC_OK, CodecResult, message_bytes, message_decode, message_encode,
-)
-from tenure._net.peer_authentication cimport (
-    finish_connecting, insecure_close, on_hello, on_introduction, on_refused, on_welcome, refuse_first_build,
-    refuse_in_the_clear, secure,
-    secure_stranger,
-)
-from tenure._net.resolver cimport resolver_descriptor, resolver_stop
-from tenure._net.route cimport Destination, Route, route_set
-from tenure._net.silence cimport silence_heard, silence_reported, silence_tick
 from tenure._net.socket cimport (
     EEXIST, EINVAL, ENOENT, ENOMEM, SHUT_RDWR, SOCK_CLOEXEC, SOCK_NONBLOCK, SOCK_STREAM, SOL_SOCKET, SOMAXCONN, SO_REUSEADDR,
     bind, getsockname, listen, ntohs, setsockopt, shutdown, sockaddr, sockaddr_in, sockaddr_storage, socket, socklen_t,
-)
-from tenure._net.tcp cimport tcp_resolve
-from tenure._net.tls cimport (
-    TlsContext, stream_drained, stream_receive, stream_send, tls_context_release, tls_context_retain, tls_holds_bytes,
-    tls_read_ahead, tls_still_trusted,
-)
-from tenure._net.transport_state cimport (
-    CLOSE_BAD_CHECKSUM, CLOSE_BAD_FLAGS, CLOSE_BAD_LENGTH, CLOSE_BAD_MAGIC, CLOSE_BAD_MESSAGE, CLOSE_BAD_TYPE,
-    CLOSE_BAD_VERSION, CLOSE_CROWDED, CLOSE_END, CLOSE_ERROR, CLOSE_INTRODUCED, CLOSE_LOCAL, CLOSE_MEMORY, CLOSE_REFUSED,
-    CLOSE_SILENT, CLOSE_SUPERSEDED, CLOSE_TIMEOUT, CLOSE_UNEXPECTED, CLOSE_WRONG_SENDER, CONNECTING, INTRODUCING, OPEN,
-    SECURING, SHAKING, TRANSPORT_TOKEN_TAG, Connection, Peer, PeerStatistics, Transport, TransportCallbacks, TransportConfig,
-    TransportStatistics,
 )
 from tenure._raft.types cimport Message, message_release
 

@@ -1,13 +1,8 @@
-"""The structs that all modules of the peer transport share."""
+# The structs that all modules of the peer transport share.
 
-from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._net.buffer cimport Buffer
-from tenure._net.handshake cimport REFUSAL_CODES, Hello, Incarnation, Refused
-from tenure._net.resolver cimport Resolver
-from tenure._net.route cimport Destination, Route
-from tenure._net.tls cimport Tls, TlsContext
 from tenure._raft.types cimport Message
 
 cdef enum:
@@ -92,7 +87,7 @@ cdef struct TransportStatistics:
     uint64_t refused[REFUSAL_CODES]     # handshakes that this host refused
     uint64_t was_refused[REFUSAL_CODES] # and those that were refused to it
 
-# ---- private: for the modules of the transport
+# ---- private: for the files of the transport
 
 cdef enum ConnectionState:
     CONNECTING = 0              # dialled; TCP is not established yet

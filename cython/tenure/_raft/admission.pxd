@@ -1,17 +1,11 @@
-"""Checks that run before Raft's own rules: founding votes, foreign groups, lost disks and lost acknowledgements.
-
-*Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx).
-"""
+# Checks that run before Raft's own rules: founding votes, foreign groups, lost disks and lost acknowledgements.
+#
+# *Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx).
 
 from libc.stdint cimport int64_t, uint64_t
 
 from tenure._raft.state cimport Raft
-from tenure._raft.types cimport Message
 
 # Call this when a peer or a refused handshake reports that this member once acknowledged the entry (term, index). If the
 # log ends before that entry, the member records the loss durably and stops voting until it has caught up.
 cdef int raft_note_acknowledged(Raft* r, uint64_t term, uint64_t index, int64_t now_ns) noexcept nogil
-
-# Checks a message before Raft's own rules see it. On OK, the caller goes on with those rules, unless `done` says that the
-# message is fully handled. On ERR_OTHER_GROUP, the caller ignores the message.
-cdef int admission_check(Raft* r, const Message* m, bint* done) noexcept nogil

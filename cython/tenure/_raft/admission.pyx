@@ -21,37 +21,12 @@ docs/internals/lease-safety.md.
 
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._raft.election cimport become_follower, vote_is_forbidden
 from tenure._raft.guards cimport GUARD_FOUNDED_BY_ALL, GUARD_LOST_DISK, GUARD_NONCE, GUARD_WORD, guard_on
-from tenure._raft.log cimport log_last_index
-from tenure._raft.membership_status cimport ends_before, founders_digest, is_founding, raft_is_blank, lost_ack_note
-from tenure._raft.outbox cimport outbox
-from tenure._raft.progress cimport progress_of
 from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport (
-    ERR_OTHER_GROUP,
-    FOLLOWER,
-    FOUNDERS_LOST_DISK,
-    LEADER,
-    MSG_APP,
-    MSG_APP_RESP,
-    MSG_HEARTBEAT,
-    MSG_HEARTBEAT_RESP,
-    MSG_PRE_VOTE,
-    MSG_PRE_VOTE_RESP,
-    MSG_SNAP,
-    MSG_TIMEOUT_NOW,
-    MSG_VOTE,
-    MSG_VOTE_RESP,
-    NO_MEMBER,
-    OK,
-    REFUSED_HAS_ENTRIES,
-    REFUSED_LOST_DISK,
-    REFUSED_NOT,
-    REFUSED_OTHER_FOUNDERS,
-    Message,
-    MessageType,
-    Refusal,
+    ERR_OTHER_GROUP, FOLLOWER, FOUNDERS_LOST_DISK, LEADER, MSG_APP, MSG_APP_RESP, MSG_HEARTBEAT, MSG_HEARTBEAT_RESP,
+    MSG_PRE_VOTE, MSG_PRE_VOTE_RESP, MSG_SNAP, MSG_TIMEOUT_NOW, MSG_VOTE, MSG_VOTE_RESP, NO_MEMBER, OK, REFUSED_HAS_ENTRIES,
+    REFUSED_LOST_DISK, REFUSED_NOT, REFUSED_OTHER_FOUNDERS, Message, MessageType, Refusal, is_reply,
 )
 
 
@@ -148,13 +123,10 @@ cdef void report_lost_disk(Raft* r, const Message* m) noexcept nogil:
         reply.refusal = REFUSED_LOST_DISK
 
 
-cdef inline bint is_reply(const Message* m) noexcept nogil:
-    return (
-        m.type == MSG_APP_RESP or m.type == MSG_HEARTBEAT_RESP or m.type == MSG_VOTE_RESP or m.type == MSG_PRE_VOTE_RESP
-    )
-
-
 cdef int admission_check(Raft* r, const Message* m, bint* done) noexcept nogil:
+    """Checks a message before Raft's own rules see it. On OK, the caller goes on with those rules, unless `done` says
+    that the message is fully handled. On ERR_OTHER_GROUP, the caller ignores the message.
+    """
     cdef bint is_vote = m.type == MSG_VOTE or m.type == MSG_PRE_VOTE
     cdef bint is_vote_reply = m.type == MSG_VOTE_RESP or m.type == MSG_PRE_VOTE_RESP
     cdef Progress* p
@@ -164,7 +136,7 @@ cdef int admission_check(Raft* r, const Message* m, bint* done) noexcept nogil:
         return r.failed
     if r.group_nonce != 0 and m.nonce != 0 and m.nonce != r.group_nonce and guard_on(r.config.guards_off, GUARD_NONCE):
         return ERR_OTHER_GROUP
-    if is_reply(m):
+    if is_reply(m.type):
         p = progress_of(r, m.from_)
         if p != NULL and p.id != r.config.id:
             p.refusal = m.refusal

@@ -2,9 +2,6 @@
 
 from libc.stdint cimport int64_t
 
-from tenure._raft.election cimport become_follower
-from tenure._raft.freshness cimport stamp_answered_by_quorum
-from tenure._raft.reads cimport own_term_committed
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport NO_MEMBER
 
@@ -21,6 +18,7 @@ cdef int64_t backlog_limit_ns(int64_t election_timeout_ns) noexcept nogil:
 
 
 cdef bint backlog_check(Raft* r) noexcept nogil:
+    """Call on a leader whenever its heartbeats are due. Returns whether it has stepped down."""
     if r.config.backlog_limit_ns == 0 or r.now_ns <= 0:
         return False
     if r.has_given_way:

@@ -1,8 +1,7 @@
-"""Computes the configuration that results from a change of membership. Touches no other state.
-
-During a change of membership, a *joint* configuration has two *halves*: the incoming and the outgoing voters. A *Code* is
-OK or one of the ERR_ values of types.pxd.
-"""
+# Computes the configuration that results from a change of membership. Touches no other state.
+#
+# During a change of membership, a *joint* configuration has two *halves*: the incoming and the outgoing voters. A *Code* is
+# OK or one of the ERR_ values of types.pxd.
 
 from libc.stdint cimport int32_t, uint64_t
 
@@ -16,7 +15,6 @@ cdef struct Changed:
     int32_t dropped_count
 
 cdef bint configuration_is_sane(const Configuration* c) noexcept nogil
-cdef bint is_joint(const Configuration* c) noexcept nogil
 cdef bint ids_contain(const uint64_t* ids, int32_t count, uint64_t id) noexcept nogil
 # whether `id` is a voter (incoming or outgoing) or a learner
 cdef bint is_tracked(const Configuration* c, uint64_t id) noexcept nogil

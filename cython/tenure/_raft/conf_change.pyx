@@ -14,20 +14,8 @@ from libc.string cimport memset
 from tenure._core.blob cimport Blob, blob_begin, blob_finish
 from tenure._core.vec cimport Vec
 from tenure._raft.types cimport (
-    CHANGE_ADD_LEARNER,
-    ENTRY_CONF_CHANGE,
-    ENTRY_CONF_CHANGE_V2,
-    ERR_BAD_CHANGE,
-    ERR_MEMORY,
-    MAX_CHANGES,
-    MAX_CHANGE_CONTEXT_BYTES,
-    NO_MEMBER,
-    OK,
-    TRANSITION_AUTO,
-    TRANSITION_EXPLICIT,
-    ConfChange,
-    Entry,
-    MemberChange,
+    CHANGE_ADD_LEARNER, ENTRY_CONF_CHANGE, ENTRY_CONF_CHANGE_V2, ERR_BAD_CHANGE, ERR_MEMORY, MAX_CHANGES,
+    MAX_CHANGE_CONTEXT_BYTES, NO_MEMBER, OK, TRANSITION_AUTO, TRANSITION_EXPLICIT, ConfChange, Entry, MemberChange,
 )
 
 cdef enum:

@@ -2,7 +2,6 @@
 
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._raft.progress cimport progress_of
 from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport FOLLOWER, LEADER
 
@@ -30,6 +29,7 @@ cdef void raft_note_progress(Raft* r, uint64_t id) noexcept nogil:
 
 
 cdef void contact_on_candidate(Raft* r, uint64_t id) noexcept nogil:
+    """Call when member `id` asks for a vote. If that member was the leader, its frames no longer count."""
     # A host that has stopped leading this group may still send large frames for other groups.
     if r.lead == id:
         r.excused_ticks = limit_ticks(r)

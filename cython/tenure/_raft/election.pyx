@@ -18,49 +18,12 @@ Terms:
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._raft.granting cimport grants_review
 from tenure._raft.guards cimport GUARD_ONE_CHANGE, GUARD_WITHDRAW_FIRST, guard_on
-from tenure._raft.holding cimport holding_end
-from tenure._raft.lease_rule cimport fail, lease_open, lease_withdraw
-from tenure._raft.log cimport log_last_index, log_last_term, log_matches, log_term, log_up_to_date
-from tenure._raft.membership_status cimport (
-    founders_digest,
-    founding_encode,
-    is_first_founder,
-    is_founding,
-    raft_is_behind,
-)
-from tenure._raft.outbox cimport outbox
-from tenure._raft.progress cimport become_replicate, progress_of, progress_reset
-from tenure._raft.promise cimport promise_remaining
-from tenure._raft.quorum cimport quorum_joint_vote, quorum_vote
-from tenure._raft.reads cimport reads_fail
-from tenure._raft.replication cimport append_entries, broadcast_append, is_voter, may_release
 from tenure._raft.state cimport Progress, Raft, Vote
-from tenure._raft.turns cimport goes_first, takes_turns
 from tenure._raft.types cimport (
-    CANDIDATE,
-    ENTRY_FOUNDING,
-    ENTRY_NORMAL,
-    ERR_MEMORY,
-    FOLLOWER,
-    FOUNDERS_LOST_DISK,
-    LEADER,
-    MAX_PROMISE_NS,
-    MSG_PRE_VOTE,
-    MSG_PRE_VOTE_RESP,
-    MSG_TIMEOUT_NOW,
-    MSG_VOTE,
-    MSG_VOTE_RESP,
-    NO_MEMBER,
-    OK,
-    PRE_CANDIDATE,
-    VOTE_LOST,
-    VOTE_PENDING,
-    VOTE_WON,
-    Message,
-    VoteResult,
-    is_change,
+    CANDIDATE, ENTRY_FOUNDING, ENTRY_NORMAL, ERR_MEMORY, FOLLOWER, FOUNDERS_LOST_DISK, LEADER, MAX_PROMISE_NS, MSG_PRE_VOTE,
+    MSG_PRE_VOTE_RESP, MSG_TIMEOUT_NOW, MSG_VOTE, MSG_VOTE_RESP, NO_MEMBER, OK, PRE_CANDIDATE, VOTE_LOST, VOTE_PENDING,
+    VOTE_WON, Message, VoteResult, is_change,
 )
 
 cdef enum:
@@ -309,7 +272,7 @@ cdef void refuse(const Raft* r, Message* reply) noexcept nogil:
 
 
 cdef void learn_commit(Raft* r, const Message* m) noexcept nogil:
-    """Commit an entry that another member reports as committed, if this log has the same entry."""
+    """Advance the commit index to the one that a voter sent with its rejection `m`, if this log has that entry."""
     if not m.reject or m.commit <= r.log.committed or not log_matches(&r.log, m.commit, m.log_term):
         return
     r.log.committed = m.commit

@@ -19,10 +19,7 @@ have led.
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
 from libc.string cimport memset
 
-from tenure._core.lease cimport lease_valid
-from tenure._raft.progress cimport progress_of
-from tenure._raft.quorum cimport quorum_selection
-from tenure._raft.reads cimport own_term_committed
+from tenure._core.compiled cimport lease_valid
 from tenure._raft.state cimport Progress, Raft, Reading, WaitingReadings
 from tenure._raft.types cimport MAX_MEMBERS, Message
 
@@ -85,6 +82,9 @@ cdef int64_t stamp_answered_by(Raft* r, const uint64_t* voters, int32_t count) n
 
 
 cdef int64_t stamp_answered_by_quorum(Raft* r) noexcept nogil:
+    """When this leader sent the newest message that a quorum has answered; 0 if there is none, INT64_MAX for a sole
+    voter.
+    """
     return min(
         stamp_answered_by(r, r.configuration.voters, r.configuration.voters_count),
         stamp_answered_by(r, r.configuration.outgoing, r.configuration.outgoing_count),
@@ -117,6 +117,7 @@ cdef void freshness_confirm(Raft* r) noexcept nogil:
 
 
 cdef void freshness_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil:
+    """Only a leader calls this and `freshness_confirm`."""
     if not 0 < m.stamp_ns <= r.now_ns:
         return
     p.acked_stamp_ns = max(p.acked_stamp_ns, m.stamp_ns)

@@ -20,20 +20,10 @@ promises, so that a successor can be elected at once. The *proof build* is a bui
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memset
 
-from tenure._core.lease cimport lease_expiry_ns
+from tenure._core.compiled cimport lease_expiry_ns
 from tenure._raft.guards cimport (
-    GUARD_GRANT_CHANGE,
-    GUARD_GRANT_IN_LEASE,
-    GUARD_GRANT_PAUSE,
-    GUARD_GRANT_RECEIVED,
-    GUARD_GRANT_SYNC,
-    guard_on,
+    GUARD_GRANT_CHANGE, GUARD_GRANT_IN_LEASE, GUARD_GRANT_PAUSE, GUARD_GRANT_RECEIVED, GUARD_GRANT_SYNC, guard_on,
 )
-from tenure._raft.lease_rule cimport fail
-from tenure._raft.log cimport log_last_index
-from tenure._raft.outbox cimport outbox
-from tenure._raft.progress cimport progress_matched, progress_of
-from tenure._raft.promise cimport promise_covers
 from tenure._raft.state cimport REPLICATE, Given, Progress, Raft, grant_stands
 from tenure._raft.types cimport ERR_MEMORY, MSG_GRANT, NO_MEMBER, Message
 
@@ -79,6 +69,9 @@ cdef inline bint all_must_end(const Raft* r) noexcept nogil:
 # ---------------------------------------------------------------------------------------------------------------- commits
 
 cdef uint64_t grants_allow(Raft* r, uint64_t stored) noexcept nogil:
+    """Returns the highest index that the grants allow to be committed, given that a quorum has stored the log up to
+    `stored`.
+    """
     cdef uint64_t allowed = stored
     cdef Given* g
     cdef size_t i
@@ -95,6 +88,9 @@ cdef uint64_t grants_allow(Raft* r, uint64_t stored) noexcept nogil:
 
 
 cdef bint grants_are_awaited(const Raft* r) noexcept nogil:
+    """Whether the leader is waiting on a grant: the grant holds up a commit, or all grants must end early. A grant may
+    expire without any message, so the host must keep ticking meanwhile.
+    """
     cdef size_t i
     for i in range(r.given.size):
         if r.given.data[i].until_ns != 0 and (r.given.data[i].awaited_index != 0 or all_must_end(r)):
@@ -151,6 +147,7 @@ cdef void review(Raft* r, Given* g) noexcept nogil:
 
 
 cdef void grants_review(Raft* r) noexcept nogil:
+    """Ends expired grants, and recalls those that must end early."""
     cdef size_t i = r.given.size
     while i > 0:
         i -= 1
@@ -236,6 +233,11 @@ cdef void on_request(Raft* r, Progress* p, Given* g, const Message* m) noexcept 
 
 
 cdef void grants_on_report(Raft* r, const Message* m) noexcept nogil:
+    """Handles a follower's message that requests or gives up a grant.
+
+    After this or `grants_review`, the caller must retry whatever the grants had blocked: commits, and the release of
+    promises.
+    """
     cdef Progress* p = progress_of(r, m.from_)
     cdef Given* g = given_to(r, m.from_)
     if p == NULL or p.id == r.config.id or m.instance == 0 or m.index > log_last_index(&r.log):

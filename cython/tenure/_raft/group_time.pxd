@@ -1,13 +1,11 @@
-"""The group's time, which measures TTLs and timeouts independently of wall clocks. `group_time.pyx` has the rules.
+# The group's time, which measures TTLs and timeouts independently of wall clocks. `group_time.pyx` has the rules.
+#
+# "This member's clock" and `now_ns` mean the local monotonic clock that counts during a suspend. The *host* is the code that
+# drives the Raft core and does its I/O.
 
-"This member's clock" and `now_ns` mean the local monotonic clock that counts during a suspend. The *host* is the code that
-drives the Raft core and does its I/O.
-"""
+from libc.stdint cimport int64_t
 
-from libc.stdint cimport int64_t, uint64_t
-
-from tenure._raft.state cimport Progress, Raft
-from tenure._raft.types cimport Message
+from tenure._raft.state cimport Raft
 
 # ---- what a host may call
 
@@ -26,9 +24,3 @@ cdef int64_t raft_time_ns(const Raft* r, int64_t now_ns) noexcept nogil
 cdef void raft_begin_time(Raft* r, int64_t offset_ns, int64_t least_ns, int64_t now_ns) noexcept nogil
 # The median of the voters' wall clocks (the earlier of two middle values); 0 without recent values from a majority.
 cdef int64_t raft_median_wall_ns(const Raft* r, int64_t now_ns) noexcept nogil
-
-# ---- internal to the Raft core
-
-cdef void time_heard(Raft* r, const Message* m) noexcept nogil         # takes the time from a message of the current leader
-cdef void wall_heard(Raft* r, Progress* p, const Message* m) noexcept nogil
-cdef int64_t wall_to_tell(const Raft* r) noexcept nogil

@@ -22,7 +22,6 @@ In these formulas, `date` is Unix time as the store reports it, and `told` is th
 from libc.stdint cimport int32_t, int64_t
 
 from tenure._raft.guards cimport GUARD_WALL_CLOCK, guard_on
-from tenure._raft.progress cimport progress_of
 from tenure._raft.state cimport GroupTime, Progress, Raft
 from tenure._raft.types cimport MAX_MEMBERS, Message
 
@@ -65,6 +64,7 @@ cdef int64_t wall_to_tell(const Raft* r) noexcept nogil:
 
 
 cdef void time_heard(Raft* r, const Message* m) noexcept nogil:
+    """Takes the time from a message of the current leader."""
     cdef GroupTime* t = &r.time
     cdef int64_t ahead_ns, drift_ns, elapsed_ns
     if not is_possible(m.time_ns) or r.now_ns <= 0:

@@ -14,11 +14,8 @@ expiry of a lease (_core/lease.hpp). Numbered rules and hazards (Hnn) are in doc
 
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._core.lease cimport LeaseWord, lease_extend, lease_generation
+from tenure._core.compiled cimport LeaseWord, lease_extend, lease_generation
 from tenure._raft.guards cimport GUARD_GRANT_CLEARED, GUARD_GRANT_READING, guard_on
-from tenure._raft.lease_rule cimport grant_clear
-from tenure._raft.log cimport log_last_index, log_last_term
-from tenure._raft.outbox cimport outbox
 from tenure._raft.state cimport Holding, Raft
 from tenure._raft.types cimport FOLLOWER, MAX_PROMISE_NS, MSG_GRANT_REPORT, NO_MEMBER, OK, Message
 
@@ -100,6 +97,7 @@ cdef void raft_want_grants(Raft* r, int64_t for_ns, int64_t now_ns) noexcept nog
 
 
 cdef void holding_on_leader_message(Raft* r, const Message* m) noexcept nogil:
+    """Call it after the log has processed `m`."""
     r.holding.offered_ns = m.grant_ns
     if r.holding.wanted_until_ns != 0 or r.holding.is_asking:
         report(r)
@@ -134,6 +132,7 @@ cdef void holding_on_grant(Raft* r, const Message* m) noexcept nogil:
 
 
 cdef void holding_end(Raft* r) noexcept nogil:
+    """Ends the grant; call it when this member stops following its leader."""
     if r.holding.is_asking:
         grant_clear(r)
     r.holding.is_asking = False

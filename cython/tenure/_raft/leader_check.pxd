@@ -1,14 +1,10 @@
-"""A follower's check that its leader has every entry that the follower has committed.
-
-Each function returns False after it has failed the member with ERR_LEADER_LACKS.
-"""
+# A follower's check that its leader has every entry that the follower has committed.
+#
+# Each function returns False after it has failed the member with ERR_LEADER_LACKS.
 
 from libc.stdint cimport uint64_t
 
 from tenure._raft.state cimport Raft
-from tenure._raft.types cimport Message
 
-# `m` is an append or a snapshot from the leader of this member's term.
-cdef bint leader_check_entries(Raft* r, const Message* m) noexcept nogil
 # `committed` is this member's commit index when it first asked for the read index that has now arrived.
 cdef bint leader_check_read(Raft* r, uint64_t committed, uint64_t read_index) noexcept nogil

@@ -17,8 +17,6 @@ member has committed nothing. The checks belong to the hosts' rules (`found_by_a
 
 from libc.stdint cimport uint64_t
 
-from tenure._raft.lease_rule cimport fail
-from tenure._raft.log cimport log_matches
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport ERR_LEADER_LACKS, Message
 
@@ -37,6 +35,7 @@ cdef bint contradicts(const Raft* r, uint64_t index, uint64_t term, uint64_t lea
 
 
 cdef bint leader_check_entries(Raft* r, const Message* m) noexcept nogil:
+    """`m` is an append or a snapshot from the leader of this member's term."""
     cdef bint lacks
     cdef size_t i = 0
     if not r.config.found_by_all:

@@ -25,28 +25,13 @@ does its I/O. The *proof build* is a build for the simulator, in which *guards* 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp
 
-from tenure._core.lease cimport (
-    LeaseWord,
-    lease_close,
-    lease_extend,
-    lease_generation,
-    lease_invalidate,
-    lease_release,
-    lease_retain,
+from tenure._core.compiled cimport (
+    LeaseWord, lease_close, lease_extend, lease_generation, lease_invalidate, lease_release, lease_retain,
 )
-from tenure._raft.changer cimport ids_contain
 from tenure._raft.guards cimport (
-    GUARD_JOINT,
-    GUARD_OWN_TERM,
-    GUARD_PROMISED,
-    GUARD_RATE,
-    GUARD_REMOVED_LEADER,
-    GUARD_SEND_STAMP,
-    GUARD_SOLE_VOTER,
+    GUARD_JOINT, GUARD_OWN_TERM, GUARD_PROMISED, GUARD_RATE, GUARD_REMOVED_LEADER, GUARD_SEND_STAMP, GUARD_SOLE_VOTER,
     guard_on,
 )
-from tenure._raft.progress cimport progress_of
-from tenure._raft.quorum cimport quorum_selection
 from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport LEADER, MAX_MEMBERS, MAX_PROMISE_NS, OK, Configuration, Message
 
@@ -67,6 +52,7 @@ cdef bint is_sole_voter(const Raft* r) noexcept nogil:
 
 
 cdef void lease_open(Raft* r) noexcept nogil:
+    """Call on becoming leader: allows a lease in the new term, but does not start one."""
     r.lease_cleared = False
     # Read the lease word's generation (its count of invalidations) before any reply of this term can arrive. The lease
     # can be extended only in that generation, so a thread that invalidates the word later ends the lease for the whole
@@ -81,6 +67,7 @@ cdef void invalidate_dependents(Raft* r) noexcept nogil:
 
 
 cdef void lease_withdraw(Raft* r) noexcept nogil:
+    """Ends the lease for the rest of the term."""
     r.lease_cleared = True
     if r.lease != NULL:
         lease_invalidate(r.lease)
@@ -99,6 +86,7 @@ cdef void next_generation(Raft* r) noexcept nogil:
 
 
 cdef void grant_clear(Raft* r) noexcept nogil:
+    """Ends the grant that this member holds as a follower; grants that it has already requested will be ignored."""
     cdef int i
     r.holding.cleared_ns = r.holding.asked_ns
     for i in range(2):
@@ -107,6 +95,7 @@ cdef void grant_clear(Raft* r) noexcept nogil:
 
 
 cdef void lease_suspend(Raft* r) noexcept nogil:
+    """Ends this member's lease and its grant. It gets neither again, in any term, until `lease_suspended` is cleared."""
     r.lease_suspended = True
     grant_clear(r)
     if r.lease != NULL and r.role == LEADER and not r.lease_cleared:
@@ -142,6 +131,7 @@ cdef void lease_close_dependents(Raft* r) noexcept nogil:
 
 
 cdef void fail(Raft* r, int code) noexcept nogil:
+    """Stops the member with `code`, and ends its lease and its grant."""
     if r.failed == OK:
         lease_withdraw(r)
         grant_clear(r)
@@ -276,9 +266,10 @@ cdef bint contains_self(const Raft* r, const Configuration* c) noexcept nogil:
 
 
 cdef void lease_before_switch(Raft* r, const Configuration* to) noexcept nogil:
-    """End the lease if the voters change, because a lease computed for one set of voters is invalid for another (H16).
+    """End the lease if configuration `to` has other voters: a lease for one set of voters is invalid for another (H16).
 
-    A leader that is not a voter in `to` gets no further lease in this term (H15).
+    A leader that is not a voter in `to` gets no further lease in this term (H15). Call this before switching to `to`,
+    and `lease_update` afterwards.
     """
     if r.role != LEADER:
         return

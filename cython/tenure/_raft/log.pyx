@@ -11,23 +11,16 @@ One thread at a time. A Code other than OK means that a peer broke the protocol 
 index. A *Code* is OK or one of the ERR_ values of types.pxd.
 """
 
+from libc.stddef cimport size_t
 from libc.stdint cimport uint64_t
+from libc.stdlib cimport free
 
 from tenure._core.blob cimport blob_release
 from tenure._core.vec cimport Vec
 from tenure._raft.state cimport RaftLog
 from tenure._raft.types cimport (
-    ERR_COMPACTED,
-    ERR_INVARIANT,
-    ERR_MEMORY,
-    ERR_UNAVAILABLE,
-    OK,
-    Entry,
-    entries_push,
-    entries_release,
-    entry_bytes,
+    ERR_COMPACTED, ERR_INVARIANT, ERR_MEMORY, ERR_UNAVAILABLE, OK, Entry, entries_push, entries_release, entry_bytes,
 )
-from libc.stdlib cimport free
 
 
 cdef bint log_term(const RaftLog* log, uint64_t index, uint64_t* term) noexcept nogil:
@@ -97,6 +90,9 @@ cdef int log_commit_to(RaftLog* log, uint64_t index) noexcept nogil:
 
 cdef int log_copy(
         const RaftLog* log, uint64_t first, uint64_t last, uint64_t max_bytes, Vec[Entry]* into) noexcept nogil:
+    """Appends the entries first..last to `into`, sharing their payloads. Stops before the payloads exceed `max_bytes`,
+    but always copies the first entry.
+    """
     cdef uint64_t index, taken = 0
     cdef const Entry* entry
     if first <= log.offset:

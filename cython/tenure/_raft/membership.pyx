@@ -27,46 +27,12 @@ from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._raft.changer cimport Changed, change_apply, is_joint, is_tracked
-from tenure._raft.conf_change cimport conf_change_check, conf_change_decode, conf_change_encode
-from tenure._raft.election cimport become_follower, step_down
 from tenure._raft.guards cimport GUARD_FORGET, GUARD_LOST_DISK, GUARD_ONE_CHANGE, guard_on
-from tenure._raft.lease_rule cimport fail, lease_before_switch, lease_update
-from tenure._raft.log cimport log_last_index
-from tenure._raft.membership_status cimport founding_decode, raft_is_blank
-from tenure._raft.outbox cimport send_heartbeat
-from tenure._raft.progress cimport progress_follow, progress_of
-from tenure._raft.reads cimport reads_confirmed_round, reads_new_round, reads_on_switch
-from tenure._raft.replication cimport (
-    adopt,
-    append_entries,
-    broadcast_append,
-    is_voter,
-    maybe_commit,
-    maybe_send_append,
-    quorum_stored,
-    tell_commit,
-)
 from tenure._raft.state cimport REMOVAL_HAND_OVER, REMOVAL_STEP_DOWN, Departed, Progress, Raft, tells_applied_only
 from tenure._raft.types cimport (
-    ENTRY_CONF_CHANGE,
-    ENTRY_CONF_CHANGE_V2,
-    ENTRY_FOUNDING,
-    ENTRY_NORMAL,
-    ERR_ALREADY_JOINT,
-    ERR_BAD_TARGET,
-    ERR_CHANGE_PENDING,
-    ERR_INVARIANT,
-    ERR_LEARNER_FIRST,
-    ERR_MEMORY,
-    ERR_NOT_JOINT,
-    LEADER,
-    NO_MEMBER,
-    OK,
-    ConfChange,
-    Configuration,
-    Entry,
-    is_change,
+    ENTRY_CONF_CHANGE, ENTRY_CONF_CHANGE_V2, ENTRY_FOUNDING, ENTRY_NORMAL, ERR_ALREADY_JOINT, ERR_BAD_TARGET,
+    ERR_CHANGE_PENDING, ERR_INVARIANT, ERR_LEARNER_FIRST, ERR_MEMORY, ERR_NOT_JOINT, LEADER, NO_MEMBER, OK, ConfChange,
+    Configuration, Entry, is_change,
 )
 
 
@@ -110,6 +76,11 @@ cdef bint voters_have_learned(Raft* r, const Configuration* to) noexcept nogil:
 
 
 cdef int propose_change(Raft* r, const ConfChange* change, uint64_t* index, int32_t* refused) noexcept nogil:
+    """Implements `raft_propose_conf_change`, as `apply_change` does `raft_apply_conf_change`; raft.pxd has their
+    contracts.
+
+    The caller has already set `r.now_ns` and, for a proposal, checked that this member leads.
+    """
     cdef Changed unused
     cdef Blob* payload = NULL
     cdef int code = conf_change_check(change)

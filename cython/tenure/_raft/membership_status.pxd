@@ -1,16 +1,14 @@
-"""A member's membership status: whether it is founding, is blank, or has lost acknowledged entries.
-
-*Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx). The *founding entry* is
-the first entry of the log, and lists the founders. A member is *blank* if it has never stored a vote or an entry. A
-*promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx). The *host* is the code
-that drives the Raft core and does its I/O. The *proof build* is a build for the simulator, in which *guards* (safety
-checks) can be switched off (guards.pxd). Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
-"""
+# A member's membership status: whether it is founding, is blank, or has lost acknowledged entries.
+#
+# *Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx). The *founding entry* is
+# the first entry of the log, and lists the founders. A member is *blank* if it has never stored a vote or an entry. A
+# *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx). The *host* is the code
+# that drives the Raft core and does its I/O. The *proof build* is a build for the simulator, in which *guards* (safety
+# checks) can be switched off (guards.pxd). Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 
 from libc.stdint cimport int32_t, uint64_t
 
-from tenure._core.blob cimport Blob
-from tenure._raft.state cimport Progress, Raft
+from tenure._raft.state cimport Raft
 from tenure._raft.types cimport Configuration, Entry, Refusal
 
 # ---- queries about the status, which the host may call at any time
@@ -40,26 +38,5 @@ cdef int fill_ids(uint64_t* into, int32_t* count, object ids) except -1
 # A hash of the voters and learners of `c`. It is never 0 or FOUNDERS_LOST_DISK, which have special meanings in
 # `HardState.founders`.
 cdef uint64_t founders_digest(const Configuration* c) noexcept nogil
-cdef Blob* founding_encode(uint64_t nonce, const Configuration* founders) noexcept nogil   # null if out of memory
 # Returns ERR_BAD_CHANGE unless `entry` is a valid founding entry. `nonce` may be null.
 cdef int founding_decode(const Entry* entry, uint64_t* nonce, Configuration* founders) noexcept nogil
-
-# Whether the founding entry is in the log, and neither it nor a later change of membership has been applied.
-cdef bint founding_is_unapplied(const Raft* r) noexcept nogil
-
-# ---- internal: called by the other modules of the Raft core
-
-# Like `raft_is_founding`, but False if the simulator has switched off GUARD_FOUNDED_BY_ALL, the rule that a group's
-# first election needs the vote of every initial voter (hazard H32).
-cdef bint is_founding(const Raft* r) noexcept nogil
-cdef bint is_first_founder(const Raft* r) noexcept nogil
-# Whether this log ends before the entry (term, index). As in elections, terms are compared first, then indexes.
-cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nogil
-# Records that this log has lost the acknowledged entry (term, index). The member may also have forgotten a vote, and a
-# promise to a leader not to vote, so it acts as if it had made both.
-cdef void lost_ack_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil
-# Records the last entry that peer `p` has acknowledged. Call this when `p.match` has grown.
-cdef void ack_remember(Raft* r, Progress* p) noexcept nogil
-# Lets a member that lost acknowledged entries (`lost_ack_note`) vote again, if its log has regained them. Call this
-# when the log has grown.
-cdef void lost_ack_clear(Raft* r) noexcept nogil

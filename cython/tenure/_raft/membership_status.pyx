@@ -19,21 +19,10 @@ from libc.string cimport memcpy, memset
 
 from tenure._core.blob cimport Blob, blob_begin, blob_finish, blob_release
 from tenure._core.vec cimport Vec
-from tenure._raft.changer cimport configuration_is_sane, ids_contain
 from tenure._raft.guards cimport GUARD_FOUNDED_BY_ALL, guard_on
-from tenure._raft.log cimport log_last_index, log_last_term, log_term
-from tenure._raft.promise cimport promise_forgotten
 from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport (
-    ENTRY_FOUNDING,
-    ERR_BAD_CHANGE,
-    FOUNDERS_LOST_DISK,
-    MAX_MEMBERS,
-    NO_MEMBER,
-    OK,
-    REFUSED_NOT,
-    Configuration,
-    Entry,
+    ENTRY_FOUNDING, ERR_BAD_CHANGE, FOUNDERS_LOST_DISK, MAX_MEMBERS, NO_MEMBER, OK, REFUSED_NOT, Configuration, Entry,
     Refusal,
 )
 
@@ -51,6 +40,9 @@ cdef bint raft_is_founding(const Raft* r) noexcept nogil:
 
 
 cdef bint is_founding(const Raft* r) noexcept nogil:
+    """Like `raft_is_founding`, but False if the simulator has switched off GUARD_FOUNDED_BY_ALL, the rule that a group's
+    first election needs the vote of every initial voter (hazard H32).
+    """
     return raft_is_founding(r) and guard_on(r.config.guards_off, GUARD_FOUNDED_BY_ALL)
 
 
@@ -108,6 +100,7 @@ cdef bint raft_acknowledged_by(const Raft* r, uint64_t id, uint64_t* term, uint6
 # ---- lost acknowledgements
 
 cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nogil:
+    """Whether this log ends before the entry (term, index). As in elections, terms are compared first, then indexes."""
     cdef uint64_t last_term = log_last_term(&r.log)
     return term > last_term or (term == last_term and index > log_last_index(&r.log))
 
@@ -115,7 +108,7 @@ cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nog
 cdef void lost_ack_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
     """Record that the log has lost the acknowledged entry (term, index).
 
-    Along with the entries, the member may have lost a vote and a promise to the leader of that time.
+    The member may also have lost a vote, and a promise to the leader of that time. So it acts as if it had made both.
     """
     if r.term == term and r.vote == NO_MEMBER:
         r.vote = r.config.id    # use up this term's vote, which may have been cast and forgotten
@@ -127,6 +120,7 @@ cdef void lost_ack_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
 
 
 cdef void ack_remember(Raft* r, Progress* p) noexcept nogil:
+    """Records the last entry that peer `p` has acknowledged. Call this when `p.match` has grown."""
     cdef uint64_t term
     if not log_term(&r.log, p.match, &term):
         return
@@ -138,8 +132,9 @@ cdef void ack_remember(Raft* r, Progress* p) noexcept nogil:
 cdef void lost_ack_clear(Raft* r) noexcept nogil:
     """Let the member vote again, once its log has reached the lost entry and ends with an entry of the current term.
 
-    The second condition is needed because the member may have acknowledged more than its peers remember. A log with an
-    entry of the current leader's term has all entries that were committed before that leader's election.
+    Call this when the log has grown. The second condition is needed because the member may have acknowledged more than
+    its peers remember. A log with an entry of the current leader's term has all entries that were committed before that
+    leader's election.
     """
     if r.word_term == 0 or ends_before(r, r.word_term, r.word_index) or log_last_term(&r.log) != r.term:
         return
@@ -151,6 +146,7 @@ cdef void lost_ack_clear(Raft* r) noexcept nogil:
 # ---- the founding entry
 
 cdef bint founding_is_unapplied(const Raft* r) noexcept nogil:
+    """Whether the founding entry is in the log, and neither it nor a later change of membership has been applied."""
     return (
         r.log.offset == 0 and r.configuration_index == 0 and r.log.entries.size != 0
         and r.log.entries.data[0].kind == ENTRY_FOUNDING
@@ -177,6 +173,7 @@ cdef uint64_t founders_digest(const Configuration* c) noexcept nogil:
 
 
 cdef Blob* founding_encode(uint64_t nonce, const Configuration* founders) noexcept nogil:
+    """Null if out of memory."""
     cdef uint16_t counts[2]
     cdef Vec[char] out
     cdef Blob* blob = blob_begin(&out, FOUNDING_HEADER_BYTES + 8 * (founders.voters_count + founders.learners_count))

@@ -13,26 +13,11 @@ from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._raft.group_time cimport raft_time_ns, wall_to_tell
 from tenure._raft.guards cimport GUARD_NONE_AHEAD, guard_on
-from tenure._raft.lease_rule cimport fail
-from tenure._raft.log cimport log_term
-from tenure._raft.progress cimport progress_of
 from tenure._raft.state cimport Progress, Raft, tells_applied_only
 from tenure._raft.types cimport (
-    ERR_MEMORY,
-    MSG_APP,
-    MSG_APP_RESP,
-    MSG_HEARTBEAT,
-    MSG_PRE_VOTE,
-    MSG_PRE_VOTE_RESP,
-    MSG_READ_INDEX_RESP,
-    MSG_SNAP,
-    MSG_VOTE_RESP,
-    OK,
-    Message,
-    MessageType,
-    is_reply,
+    ERR_MEMORY, MSG_APP, MSG_APP_RESP, MSG_HEARTBEAT, MSG_PRE_VOTE, MSG_PRE_VOTE_RESP, MSG_READ_INDEX_RESP, MSG_SNAP,
+    MSG_VOTE_RESP, OK, Message, MessageType, is_reply,
 )
 
 
@@ -59,6 +44,7 @@ cdef void identify(Raft* r, Message* message) noexcept nogil:
 
 
 cdef Message* outbox(Raft* r, MessageType type, uint64_t to) noexcept nogil:
+    """Queues a message to member `to`, and returns it for the caller to fill in. Null if this member has failed."""
     cdef Message message
     cdef Vec[Message]* box = &r.messages
     if r.failed != OK:

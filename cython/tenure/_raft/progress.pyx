@@ -13,7 +13,6 @@ from libc.stdint cimport int32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._raft.changer cimport Changed, ids_contain, is_tracked
 from tenure._raft.state cimport PROBE, REPLICATE, SNAPSHOT, Inflight, Progress
 from tenure._raft.types cimport Configuration
 

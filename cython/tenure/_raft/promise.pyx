@@ -13,6 +13,8 @@ A grant (granting.pyx) binds the member that gave it like a promise, but without
 
 The *hard state* is what a member stores on disk besides its log (types.pxd). A *grant* is a lease that a leader gives to a
 follower. Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
+
+These are lease rules 2 to 4.
 """
 
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
@@ -48,13 +50,16 @@ cdef int64_t durable_bound(const Raft* r) noexcept nogil:
 
 
 cdef bint promise_covers(Raft* r, int64_t length_ns) noexcept nogil:
+    """Raises `promise_bound_ns`, the time for which this member will not vote after a restart, to at least `length_ns`.
+    Returns whether such a value is already durable.
+    """
     r.promise_bound_ns = max(r.promise_bound_ns, length_ns)
     r.bound_shrink_at_ns = 0
     return durable_bound(r) >= length_ns
 
 
 cdef int64_t promise_make(Raft* r, const Message* m) noexcept nogil:
-    """Make the promise that a leader's message asks for, counted from `now_ns`. Returns the length promised, or 0."""
+    """Make the promise that the leader's message `m` asks for, counted from `now_ns`. Returns the length promised, or 0."""
     cdef int64_t promised
     if m.promise_ns <= 0 or m.promise_ns > MAX_PROMISE_NS or r.now_ns <= 0:
         return 0
@@ -69,6 +74,9 @@ cdef int64_t promise_make(Raft* r, const Message* m) noexcept nogil:
 
 cdef int64_t promise_remaining(
         const Raft* r, uint64_t candidate, uint64_t term, uint64_t release_term) noexcept nogil:
+    """How much longer a promise forbids this member to vote for `candidate`, which may be itself, in `term`; 0 = it may
+    vote.
+    """
     if r.now_ns <= 0 or r.restart_wait_ns != 0:
         return INT64_MAX  # without a clock, the promise must be assumed to hold
     if grants_remaining_ns(r) != 0 and guard_on(r.config.guards_off, GUARD_GRANT_BINDS):
@@ -105,6 +113,9 @@ cdef void promise_on_clock(Raft* r) noexcept nogil:
 
 
 cdef void promise_forgotten(Raft* r) noexcept nogil:
+    """Forbids this member to vote for the length of the longest possible promise. Call this when the disk has lost data,
+    because the stored `promise_bound_ns` may then be shorter than a promise that this member has made.
+    """
     r.promised_to = NO_MEMBER
     r.promise_term = r.term
     r.restart_wait_ns = MAX_PROMISE_NS

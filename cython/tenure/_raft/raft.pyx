@@ -20,121 +20,19 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcmp, memcpy, memset
 
 from tenure._core.blob cimport Blob
-from tenure._core.lease cimport LeaseWord, lease_invalidate, lease_release, lease_retain
+from tenure._core.compiled cimport LeaseWord, lease_invalidate, lease_release, lease_retain
 from tenure._core.vec cimport Vec
-from tenure._raft.admission cimport admission_check
-from tenure._raft.backlog cimport backlog_check
-from tenure._raft.changer cimport configuration_is_sane
-from tenure._raft.contact cimport contact_on_candidate
-from tenure._raft.election cimport (
-    become_follower,
-    hup,
-    learn_commit,
-    next_random,
-    on_timeout_now,
-    on_vote_reply,
-    on_vote_request,
-    promotable,
-    quorum_is_active,
-    re_elect_self,
-    step_down,
-    vote_is_forbidden,
-)
-from tenure._raft.freshness cimport freshness_confirm, freshness_on_applied, freshness_on_leader_message
-from tenure._raft.granting cimport grants_are_awaited, grants_on_report, grants_review
-from tenure._raft.group_time cimport time_heard, wall_heard
 from tenure._raft.guards cimport GUARD_ACKNOWLEDGEMENT, GUARD_OWN_FIELD, GUARD_TRANSFER_CLEARS, guard_on
-from tenure._raft.holding cimport holding_on_grant, holding_on_leader_message
-from tenure._raft.lease_rule cimport (
-    fail, lease_close_dependents, lease_on_vote, lease_suspend, lease_update, lease_withdraw,
-)
-from tenure._raft.log cimport (
-    log_append,
-    log_compact,
-    log_copy,
-    log_last_index,
-    log_release,
-    log_term,
-)
-from tenure._raft.membership cimport (
-    apply_change,
-    membership_on_applied,
-    membership_on_reply,
-    membership_on_start,
-    propose_change,
-)
-from tenure._raft.membership_status cimport is_founding
-from tenure._raft.outbox cimport broadcast_heartbeat, outbox
-from tenure._raft.progress cimport become_probe, progress_of, progress_release
-from tenure._raft.promise cimport promise_forgotten, promise_on_clock, promise_on_start
-from tenure._raft.reads cimport read_answer_here, reads_add, reads_fail, reads_on_applied
-from tenure._raft.replication cimport (
-    adopt,
-    append_entries,
-    broadcast_append,
-    hand_over_if_caught_up,
-    is_voter,
-    join_group,
-    maybe_commit,
-    maybe_send_append,
-    on_append,
-    on_append_reply,
-    on_heartbeat,
-    on_heartbeat_reply,
-    on_snapshot,
-    tell_commit,
-)
 from tenure._raft.state cimport (
     REMOVAL_HAND_OVER, REPLICATE, SNAPSHOT, Progress, Raft, RaftConfig, SelfMessage, Write, tells_applied_only,
 )
-from tenure._raft.turns cimport takes_turns, ticks_until_turn
 from tenure._raft.types cimport (
-    CANDIDATE,
-    ENTRY_FOUNDING,
-    ENTRY_HOST,
-    ENTRY_NORMAL,
-    ERR_BAD_TARGET,
-    ERR_COMPACTED,
-    ERR_INVARIANT,
-    ERR_MEMORY,
-    ERR_NO_LEADER,
-    ERR_NOT_LEADER,
-    ERR_REMOVED,
-    ERR_STEPPED_DOWN,
-    ERR_TRANSFER,
-    ERR_UNAVAILABLE,
-    ERR_UNKNOWN_PEER,
-    FOLLOWER,
-    LEADER,
-    MAX_PROMISE_NS,
-    MSG_APP,
-    MSG_APP_RESP,
-    MSG_GRANT,
-    MSG_GRANT_REPORT,
-    MSG_HEARTBEAT,
-    MSG_HEARTBEAT_RESP,
-    MSG_PRE_VOTE,
-    MSG_PRE_VOTE_RESP,
-    MSG_READ_INDEX,
-    MSG_READ_INDEX_RESP,
-    MSG_SNAP,
-    MSG_TIMEOUT_NOW,
-    MSG_VOTE,
-    MSG_VOTE_RESP,
-    NO_MEMBER,
-    OK,
-    ConfChange,
-    Configuration,
-    Entry,
-    HardState,
-    Message,
-    Ready,
-    Snapshot,
-    entry_bytes,
-    is_change,
-    is_reply,
-    message_release,
-    messages_release,
+    CANDIDATE, ENTRY_FOUNDING, ENTRY_HOST, ENTRY_NORMAL, ERR_BAD_TARGET, ERR_COMPACTED, ERR_INVARIANT, ERR_MEMORY,
+    ERR_NOT_LEADER, ERR_NO_LEADER, ERR_REMOVED, ERR_STEPPED_DOWN, ERR_TRANSFER, ERR_UNAVAILABLE, ERR_UNKNOWN_PEER, FOLLOWER,
+    LEADER, MAX_PROMISE_NS, MSG_APP, MSG_APP_RESP, MSG_GRANT, MSG_GRANT_REPORT, MSG_HEARTBEAT, MSG_HEARTBEAT_RESP,
+    MSG_PRE_VOTE, MSG_PRE_VOTE_RESP, MSG_READ_INDEX, MSG_READ_INDEX_RESP, MSG_SNAP, MSG_TIMEOUT_NOW, MSG_VOTE, MSG_VOTE_RESP,
+    NO_MEMBER, OK, ConfChange, Configuration, Entry, HardState, Message, Ready, Snapshot, entry_bytes, is_change, is_reply,
+    message_release, messages_release,
 )
 
 

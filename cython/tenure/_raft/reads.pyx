@@ -20,20 +20,9 @@ docs/internals/lease-safety.md.
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
 
 from tenure._raft.guards cimport GUARD_NONE_AHEAD, GUARD_OPEN_ROUND, GUARD_OWN_ROUND, guard_on
-from tenure._raft.lease_rule cimport fail, is_sole_voter
-from tenure._raft.outbox cimport broadcast_heartbeat, outbox
-from tenure._raft.progress cimport progress_of
-from tenure._raft.quorum cimport quorum_selection
 from tenure._raft.state cimport PendingRead, Progress, Raft, tells_applied_only
 from tenure._raft.types cimport (
-    ERR_MEMORY,
-    ERR_OVERLOADED,
-    ERR_STEPPED_DOWN,
-    MAX_MEMBERS,
-    MSG_READ_INDEX_RESP,
-    OK,
-    Message,
-    ReadState,
+    ERR_MEMORY, ERR_OVERLOADED, ERR_STEPPED_DOWN, MAX_MEMBERS, MSG_READ_INDEX_RESP, OK, Message, ReadState,
 )
 
 
@@ -63,6 +52,7 @@ cdef void answer(Raft* r, const PendingRead* read, int code) noexcept nogil:
 
 
 cdef void reads_new_round(Raft* r) noexcept nogil:
+    """Starts a new round, even if the last one has not been sent."""
     r.round += 1
     r.round_open = True
     broadcast_heartbeat(r, r.round)
@@ -179,6 +169,7 @@ cdef void reads_on_ack(Raft* r, Progress* p, uint64_t round) noexcept nogil:
 
 
 cdef void reads_on_switch(Raft* r) noexcept nogil:
+    """After a change of membership: rechecks reads against the new quorum."""
     if r.reads.size:
         confirm(r)
 

@@ -23,75 +23,12 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy
 
 from tenure._core.blob cimport Blob
-from tenure._raft.changer cimport configuration_is_sane, ids_contain
-from tenure._raft.freshness cimport freshness_on_reply
-from tenure._raft.granting cimport grants_allow
 from tenure._raft.guards cimport GUARD_GRANT_RELEASE, GUARD_TRANSFER_CLEARS, GUARD_WORD, guard_on
-from tenure._raft.leader_check cimport leader_check_entries
-from tenure._raft.lease_rule cimport fail, lease_on_reply, lease_withdraw
-from tenure._raft.log cimport (
-    log_append,
-    log_commit_to,
-    log_conflict_by_term,
-    log_copy,
-    log_last_index,
-    log_matches,
-    log_restore,
-    log_term,
-    log_truncate,
-)
-from tenure._raft.membership_status cimport (
-    ends_before,
-    founders_digest,
-    founding_decode,
-    founding_is_unapplied,
-    lost_ack_clear,
-    lost_ack_note,
-    ack_remember,
-)
-from tenure._raft.outbox cimport commit_to_tell, outbox, outbox_reply
-from tenure._raft.progress cimport (
-    become_probe,
-    become_replicate,
-    become_snapshot,
-    progress_add,
-    progress_begin_anew,
-    progress_matched,
-    progress_of,
-    progress_paused,
-    progress_rejected,
-    progress_release,
-    window_add,
-    window_free_to,
-    window_full,
-)
-from tenure._raft.promise cimport promise_make
-from tenure._raft.quorum cimport quorum_selection
-from tenure._raft.reads cimport own_term_committed, reads_on_ack, reads_on_own_term_commit
 from tenure._raft.state cimport PROBE, REPLICATE, SNAPSHOT, Progress, Raft, grants_remaining_ns, tells_applied_only
 from tenure._raft.types cimport (
-    ENTRY_HOST,
-    ENTRY_OVERHEAD_BYTES,
-    ERR_INVARIANT,
-    ERR_MEMORY,
-    ERR_OVERLOADED,
-    ERR_TOO_LARGE,
-    FOLLOWER,
-    FOUNDERS_LOST_DISK,
-    MAX_MEMBERS,
-    MSG_APP,
-    MSG_APP_RESP,
-    MSG_HEARTBEAT,
-    MSG_HEARTBEAT_RESP,
-    MSG_SNAP,
-    MSG_TIMEOUT_NOW,
-    OK,
-    REFUSED_BEHIND,
-    Configuration,
-    Entry,
-    Message,
-    Snapshot,
-    entry_bytes,
+    ENTRY_HOST, ENTRY_OVERHEAD_BYTES, ERR_INVARIANT, ERR_MEMORY, ERR_OVERLOADED, ERR_TOO_LARGE, FOLLOWER, FOUNDERS_LOST_DISK,
+    MAX_MEMBERS, MSG_APP, MSG_APP_RESP, MSG_HEARTBEAT, MSG_HEARTBEAT_RESP, MSG_SNAP, MSG_TIMEOUT_NOW, OK, REFUSED_BEHIND,
+    Configuration, Entry, Message, Snapshot, entry_bytes,
 )
 
 
@@ -240,6 +177,7 @@ cdef uint64_t quorum_match(Raft* r, const uint64_t* voters, int32_t count) noexc
 
 
 cdef uint64_t quorum_stored(Raft* r) noexcept nogil:
+    """The greatest index that a quorum has stored."""
     return min(
         quorum_match(r, r.configuration.voters, r.configuration.voters_count),
         quorum_match(r, r.configuration.outgoing, r.configuration.outgoing_count),

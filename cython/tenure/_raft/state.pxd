@@ -25,7 +25,7 @@ Terms:
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
 
-from tenure._core.lease cimport LeaseWord
+from tenure._core.compiled cimport LeaseWord
 from tenure._core.vec cimport Vec
 from tenure._raft.guards cimport GUARD_GRANT_ENDS, guard_on
 from tenure._raft.types cimport Configuration, Entry, HardState, Message, ReadState, Snapshot

@@ -29,6 +29,7 @@ cdef enum:
 
 
 cdef bint takes_turns(const Raft* r) noexcept nogil:
+    """Whether the fixed order of turns decides when this member campaigns. Otherwise the random election timeout does."""
     return (
         r.config.has_turns
         and r.config.pre_vote
@@ -53,11 +54,13 @@ cdef int64_t position_of(const Raft* r, uint64_t id, int64_t* count) noexcept no
 
 
 cdef bint goes_first(const Raft* r, uint64_t voter) noexcept nogil:
+    """Whether the turn of `voter` comes before this member's."""
     cdef int64_t count
     return position_of(r, voter, &count) < position_of(r, r.config.id, &count)
 
 
 cdef int32_t ticks_until_turn(const Raft* r) noexcept nogil:
+    """Ticks until this member's next turn to campaign, or until random timeouts take over if that is sooner; 0 = now."""
     cdef int64_t count, timeout = r.config.election_ticks, step = max(1, timeout // TURNS_PER_TIMEOUT)
     cdef int64_t left = timeout + MARGIN_TICKS + position_of(r, r.config.id, &count) * step - r.leader_silent_ticks
     if left < 0:

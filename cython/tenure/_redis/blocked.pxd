@@ -1,14 +1,12 @@
-"""Support for commands that block on a key, such as BLPOP and XREAD with BLOCK.
-
-A command that finds no data registers its keys and does not reply. It runs again from the start when one of the keys changes.
-Inside a transaction or a script, the command never blocks and gives its empty reply at once.
-"""
+# Support for commands that block on a key, such as BLPOP and XREAD with BLOCK.
+#
+# A command that finds no data registers its keys and does not reply. It runs again from the start when one of the keys changes.
+# Inside a transaction or a script, the command never blocks and gives its empty reply at once.
 
 from libc.stdint cimport int64_t, uint32_t
 
-from tenure._redis.call cimport Call, Command
-from tenure._store.state.elements cimport Type
-from tenure._store.tree.node cimport Key
+from tenure._store.state.compiled cimport Type
+from tenure._store.tree.compiled cimport Key
 
 # Whether this request may block.
 cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t count) noexcept nogil

@@ -2,9 +2,8 @@
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 
-from tenure._redis.call cimport FLAG_BLOCKING, GROUP_STREAM, is_word, parse_float, peek_key, reply_error
-from tenure._store.state.blocked_requests cimport Waiter, blocked_add, blocked_named
-from tenure._store.tree.node cimport Item
+from tenure._store.state.compiled cimport Waiter, blocked_add, blocked_named
+from tenure._store.tree.compiled cimport Item
 
 
 cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t count) noexcept nogil:

@@ -1,26 +1,22 @@
-"""A call: one command with its arguments, the state that it runs on, and its reply.
-
-A call is either a *read* of a committed state, on any thread, or (part of) an *atomic write* on the head, on the evaluating
-thread. Command functions do not know which. They find keys with `find_key`, make changes with effects through `changed`, and
-reply with `reply_...`. A read-only command gives the same reply both ways.
-
-A refusal before the first change needs no rollback. So a command checks its arguments first, as Redis does, then reads, then
-writes.
-
-Commands skip the keys and fields that have expired by the state's logged time. If an item has expired only by the current
-clock, a read must not report it as gone, because another member may still see it. The read sets `undecided`, and runs again
-as an atomic write, which logs the time. A command that writes removes the expired items that it names, so applying its
-effects needs no clock.
-"""
+# A call: one command with its arguments, the state that it runs on, and its reply.
+#
+# A call is either a *read* of a committed state, on any thread, or (part of) an *atomic write* on the head, on the evaluating
+# thread. Command functions do not know which. They find keys with `find_key`, make changes with effects through `changed`, and
+# reply with `reply_...`. A read-only command gives the same reply both ways.
+#
+# A refusal before the first change needs no rollback. So a command checks its arguments first, as Redis does, then reads, then
+# writes.
+#
+# Commands skip the keys and fields that have expired by the state's logged time. If an item has expired only by the current
+# clock, a read must not report it as gone, because another member may still see it. The read sets `undecided`, and runs again
+# as an atomic write, which logs the time. A command that writes removes the expired items that it names, so applying its
+# effects needs no clock.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.state.elements cimport Type
-from tenure._store.state.read_log cimport ReadLog
-from tenure._store.state.store cimport Share, Store
-from tenure._store.tree.node cimport Item, Key, Root
-from tenure._store.tree.versions cimport Savepoint
+from tenure._store.state.compiled cimport ReadLog, Share, Store, Type
+from tenure._store.tree.compiled cimport Item, Key, Root, Savepoint
 
 cdef enum:
     MAX_REPLY = 256 << 20      # in bytes; a call whose reply is longer sets `lost`

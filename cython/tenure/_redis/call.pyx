@@ -5,20 +5,15 @@ from libc.stdint cimport INT64_MAX, INT64_MIN, UINT64_MAX, int64_t, uint32_t, ui
 from libc.stdio cimport snprintf
 from libc.string cimport memcpy, strlen
 
-from tenure._net.resp cimport (
+from tenure._net.compiled cimport (
     emit_array, emit_bulk, emit_error, emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple, resp_format,
     resp_integer, resp_is,
 )
-from tenure._store.state.effects cimport WHOLE_WRITE, key_find, log_time
-from tenure._store.state.elements cimport (
-    TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, value_bytes,
+from tenure._store.state.compiled cimport (
+    NOTIFY_MISS, TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, WHOLE_WRITE, event_flags_in,
+    has_only_expired_fields, is_expired, key_find, log_time, note_read, put_event, store_key, use_hash, uses_look_up,
+    value_bytes,
 )
-from tenure._store.state.expired_keys cimport is_expired
-from tenure._store.state.field_ends cimport has_only_expired_fields
-from tenure._store.state.keyspace_events cimport NOTIFY_MISS, event_flags_in, put_event
-from tenure._store.state.read_log cimport note_read, use_hash
-from tenure._store.state.store cimport store_key
-from tenure._store.state.uses cimport uses_look_up
 
 cdef extern from "<algorithm>" namespace "std" nogil:
     void rotate(char* begin, char* first, char* end) noexcept

@@ -1,11 +1,10 @@
-"""Executes a command, as a read of a committed state or as an atomic write on the head."""
+# Executes a command, as a read of a committed state or as an atomic write on the head.
 
-from libc.stdint cimport int32_t, int64_t, uint32_t
+from libc.stdint cimport int64_t, uint32_t
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport Call, Command, Key
-from tenure._store.state.store cimport Store
-from tenure._store.tree.node cimport Root
+from tenure._store.state.compiled cimport Store
+from tenure._store.tree.compiled cimport Key, Root
 
 # Finds the command and checks its arity. On failure, appends an error to `reply` and returns null.
 cdef const Command* check_request(const Key* arguments, uint32_t count, Vec[char]* reply) noexcept nogil

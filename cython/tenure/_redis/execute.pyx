@@ -5,12 +5,9 @@ from libc.stdio cimport snprintf
 from libc.stdlib cimport free, malloc
 from libc.string cimport strlen
 
-from tenure._net.resp cimport emit_error
-from tenure._redis.call cimport FLAG_GROWS, FLAG_MANY, FLAG_SESSION, reply_store_full
-from tenure._redis.keyspace_events cimport announce_command
-from tenure._redis.table cimport arity_fits, command_of
-from tenure._store.state.store cimport store_atomic_write, store_is_full, store_undo
-from tenure._store.tree.versions cimport Savepoint
+from tenure._net.compiled cimport emit_error
+from tenure._store.state.compiled cimport store_atomic_write, store_is_full, store_undo
+from tenure._store.tree.compiled cimport Savepoint
 
 cdef enum:
     SHOWN_BYTES = 128           # how much of a request an error message quotes

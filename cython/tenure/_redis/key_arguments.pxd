@@ -1,9 +1,8 @@
-"""Finds the keys among a command's arguments."""
+# Finds the keys among a command's arguments.
 
 from libc.stdint cimport uint32_t
 
-from tenure._redis.call cimport Command
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 cdef struct KeyPositions:
     # The keys are the arguments at `first`, `first + step`, ... below `end`, and the argument at `besides`.

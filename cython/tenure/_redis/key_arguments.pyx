@@ -3,8 +3,6 @@
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport strcmp, strlen, strncmp
 
-from tenure._redis.call cimport FLAG_MOVABLE_KEYS, GROUP_STREAM, is_word, parse_integer
-
 
 cdef uint32_t counted_at(const char* name) noexcept nogil:
     """The position of the key count, for commands that have one; 0 for others."""

@@ -1,14 +1,12 @@
-"""The keyspace events of Redis commands; see `_store/state/keyspace_events.pxd`.
-
-Most commands need no code for events: after a command, each key that it changed gets an event named after the command. A
-command whose events depend on its arguments announces them itself. If the store has no space for an event, the call becomes
-`full`.
-"""
+# The keyspace events of Redis commands; see `_store/state/keyspace_events.pxd`.
+#
+# Most commands need no code for events: after a command, each key that it changed gets an event named after the command. A
+# command whose events depend on its arguments announces them itself. If the store has no space for an event, the call becomes
+# `full`.
 
 from libc.stdint cimport uint32_t
 
-from tenure._redis.call cimport Call
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 # Call after a command. Publishes the command's default event for the changes that have not been announced.
 cdef void announce_command(Call* c) noexcept nogil

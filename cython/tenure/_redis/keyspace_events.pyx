@@ -3,14 +3,11 @@
 from libc.stdint cimport uint32_t
 from libc.string cimport strcmp
 
-from tenure._redis.call cimport (
-    GROUP_GENERIC, GROUP_GEO, GROUP_HASH, GROUP_LIST, GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM, Call, Command, changed,
-)
-from tenure._store.state.keyspace_events cimport (
+from tenure._store.state.compiled cimport (
     NOTIFY_GENERIC, NOTIFY_HASH, NOTIFY_LIST, NOTIFY_SET, NOTIFY_SORTED_SET, NOTIFY_STREAM, NOTIFY_STRING, put_change_events,
     put_event,
 )
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     OTHER_NAMES = 34

@@ -1,13 +1,11 @@
-"""Which keys and commands one group of a larger store accepts. Any thread.
-
-The slots are those of Redis Cluster, and each group owns an equal range of them. A store with one group calls only `row_in`.
-"""
+# Which keys and commands one group of a larger store accepts. Any thread.
+#
+# The slots are those of Redis Cluster, and each group owns an equal range of them. A store with one group calls only `row_in`.
 
 from libc.stdint cimport int32_t, uint32_t
 
-from tenure._redis.call cimport Command
-from tenure._store.state.store cimport Share
-from tenure._store.tree.node cimport Key
+from tenure._store.state.compiled cimport Share
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     SLOTS = 16384

@@ -3,12 +3,7 @@
 from libc.stdint cimport int64_t
 from libc.string cimport memchr, strcmp, strncmp
 
-from tenure._redis.call cimport (
-    FLAG_ADMIN, FLAG_DANGEROUS, FLAG_FAST, FLAG_SESSION, GROUP_CLUSTER, GROUP_CONNECTION, GROUP_GENERIC, GROUP_PUBSUB,
-    GROUP_SERVER, is_word, parse_integer,
-)
-from tenure._redis.key_arguments cimport KeyPositions, keys_of
-from tenure._store.reads.hash_slots cimport owner_of
+from tenure._store.reads.compiled cimport owner_of
 
 cdef const char* ONE_DATABASE = b"ERR a store with several groups has only database 0"
 cdef const char* NO_PUBLISH = b"ERR PUBLISH would miss the subscribers of other groups: use SPUBLISH and SSUBSCRIBE"

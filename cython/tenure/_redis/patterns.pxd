@@ -1,6 +1,6 @@
-"""Glob patterns: `*`, `?`, `[a-z]`, `[^a-z]`, and `\\` to escape the next character."""
+# Glob patterns: `*`, `?`, `[a-z]`, `[^a-z]`, and `\\` to escape the next character.
 
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 cdef bint pattern_fits(Key pattern, Key text) noexcept nogil
 # The literal prefix of the pattern, with which every matching string begins.

@@ -1,4 +1,4 @@
-"""Random numbers for commands such as SPOP. The log holds the effects, so members need not draw the same numbers."""
+# Random numbers for commands such as SPOP. The log holds the effects, so members need not draw the same numbers.
 
 from libc.stdint cimport uint64_t
 

@@ -1,16 +1,15 @@
-"""The command table: each command's name, arity, flags, key positions, summary and function.
-
-Each family of commands (strings, hashes, ...) is a module. The module has functions that take a `Call`, and ends with one
-`declare` for each command. COMMAND, the checks of every request, the documentation and the tests read this table, so a new
-command needs only a row and a function.
-
-The table is filled while the modules are imported (`commands/every.pyx` lists them), and does not change afterwards. Any
-thread may read it.
-"""
+# The command table: each command's name, arity, flags, key positions, summary and function.
+#
+# Each family of commands (strings, hashes, ...) is a file. The file has functions that take a `Call`, and ends with one
+# `declare` for each command. COMMAND, the checks of every request, the documentation and the tests read this table, so a new
+# command needs only a row and a function.
+#
+# The table is filled while `commands` and `connections/local` are imported, and does not change afterwards. Any thread
+# may read it.
 
 from libc.stdint cimport int32_t, uint32_t
 
-from tenure._redis.call cimport Call, Command, CommandGroup, Key
+from tenure._store.tree.compiled cimport Key
 
 
 # Adds a command to the table. Call at import time. The strings are not copied, so they must be literals.

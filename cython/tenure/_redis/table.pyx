@@ -5,11 +5,6 @@ from libc.stdio cimport snprintf
 from libc.string cimport memset, strchr, strcmp, strlen, strncmp
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_ADMIN, FLAG_BLOCKING, FLAG_DANGEROUS, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS,
-    FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, FLAG_WHILE_PAUSED, FLAG_WRITE, reply_array,
-    reply_simple,
-)
 
 cdef enum:
     NAME_BYTES = 64

@@ -1,8 +1,6 @@
-"""A host's data directory: its identity, its exclusive lock, and its start counter."""
+# A host's data directory: its identity, its exclusive lock, and its start counter.
 
-from libc.stdint cimport uint8_t, uint32_t, uint64_t
-
-from tenure._storage.error cimport StorageError
+from libc.stdint cimport uint8_t, uint64_t
 
 cdef struct Directory:
     char path[512]
@@ -22,14 +20,7 @@ cdef struct Directory:
 # STORAGE_BAD_DIRECTORY (foreign files, damaged identity), STORAGE_IO, STORAGE_FULL.
 cdef Directory* directory_open(
     const char* path, const uint8_t* cluster_id, uint64_t host_id, bint sync, StorageError* error) noexcept nogil
-# For reading only: nothing is locked, made or written. The directory's own identity is trusted. Null with `error`, also
-# where the directory is locked, unless the caller says that it holds the lock.
-cdef Directory* directory_inspect(const char* path, bint holds_lock, StorageError* error) noexcept nogil
 # From now on the host is `member_id` in its group and has been started `start_counter` times: durable on return. 0, or an errno
 # and nothing has changed. One thread at a time, none while the log is opened.
 cdef int directory_identify(Directory* directory, uint64_t member_id, uint64_t start_counter) noexcept nogil
-# The log of this directory now exists and is durable: from now on its absence is a loss. 0 or an errno.
-cdef int directory_mark_log(Directory* directory) noexcept nogil
-# The log and its mark now exist and are durable. 0 or an errno.
-cdef int directory_note_mark(Directory* directory) noexcept nogil
 cdef void directory_close(Directory* directory) noexcept nogil

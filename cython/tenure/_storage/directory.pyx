@@ -12,15 +12,6 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcmp, memcpy, memset, strcmp, strlen, strncmp
 
 from tenure._core.vec cimport Vec
-from tenure._storage.error cimport (
-    DETAIL_IDENTITY, STORAGE_BAD_DIRECTORY, STORAGE_FOREIGN, STORAGE_IO, STORAGE_LOCKED, STORAGE_MEMORY,
-    STORAGE_NEWER_FORMAT, STORAGE_OLDER_FORMAT, StorageError, storage_code_of, storage_error_set, storage_exception,
-)
-from tenure._storage.file_seam cimport (
-    OPEN_CREATE, OPEN_READ_ONLY, PATH_BYTES, FileName, directory_list, directory_make, directory_sync,
-    directory_sync_name, file_close, file_exists, file_is_locked, file_lock, file_lock_sign, file_open, file_read,
-    file_rename, file_size, file_sync, file_unlock, file_write, path_join,
-)
 from tenure._storage.format cimport (
     IDENTITY_HAS_LOG, IDENTITY_HAS_MARK, IDENTITY_VERSION, OLDEST_IDENTITY_VERSION, IdentityFile, file_header_checksum,
 )
@@ -221,6 +212,9 @@ cdef Directory* directory_open(
 
 
 cdef Directory* directory_inspect(const char* path, bint holds_lock, StorageError* error) noexcept nogil:
+    """For reading only: nothing is locked, made or written. The directory's own identity is trusted. Null with `error`,
+    also where the directory is locked, unless the caller says that it holds the lock.
+    """
     cdef Directory* directory = directory_new(path, error)
     cdef char lock[PATH_BYTES]
     cdef IdentityFile identity
@@ -258,6 +252,7 @@ cdef int directory_identify(Directory* directory, uint64_t member_id, uint64_t s
 
 
 cdef int directory_mark_log(Directory* directory) noexcept nogil:
+    """The log of this directory now exists and is durable: from now on its absence is a loss. 0 or an errno."""
     if directory.has_log:
         return 0
     directory.has_log = True
@@ -265,6 +260,7 @@ cdef int directory_mark_log(Directory* directory) noexcept nogil:
 
 
 cdef int directory_note_mark(Directory* directory) noexcept nogil:
+    """The log and its mark now exist and are durable. 0 or an errno."""
     directory.has_log = directory.has_mark = True
     return write_identity(directory)
 

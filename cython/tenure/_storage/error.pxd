@@ -1,4 +1,4 @@
-"""The storage layer's error codes, and the struct that locates an error."""
+# The storage layer's error codes, and the struct that locates an error.
 
 from libc.stdint cimport int32_t, uint64_t
 

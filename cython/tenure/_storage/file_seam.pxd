@@ -1,8 +1,7 @@
-"""Every file operation of the storage package. Each answers 0 or an errno; any thread.
-
-In production these are the system calls with their loops around interruptions and short counts, and one check of a null
-pointer. Tests put faults behind that pointer: see `file_seam.pyx`.
-"""
+# Every file operation of the storage package. Each answers 0 or an errno; any thread.
+#
+# In production these are the system calls with their loops around interruptions and short counts, and one check of a null
+# pointer. Tests put faults behind that pointer: see `file_seam.pyx`.
 
 from libc.stdint cimport uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -20,39 +19,10 @@ cdef enum OpenHow:
 cdef struct FileName:
     char text[256]
 
-# folder/name in PATH_BYTES; what does not fit is cut (directory_open leaves room for every name of ours)
-cdef void path_join(char* into, const char* folder, const char* name) noexcept nogil
 
 # From now on, the calling thread waits while the process has no free descriptor, until `stop` is set. Others get the errno.
 cdef void file_await_descriptors(atomic[uint32_t]* stop) noexcept nogil
-cdef int file_open(const char* path, OpenHow how, int* fd) noexcept nogil
-cdef void file_close(int fd) noexcept nogil
-cdef int file_size(int fd, uint64_t* size) noexcept nogil
-# Reads less only at the end of the file.
-cdef int file_read(int fd, void* into, size_t size, uint64_t offset, size_t* got) noexcept nogil
-cdef int file_write(int fd, const void* data, size_t size, uint64_t offset) noexcept nogil          # all of it
-cdef int file_preallocate(int fd, uint64_t size) noexcept nogil     # the blocks are there; new bytes read as zero
-cdef int file_truncate(int fd, uint64_t size) noexcept nogil
-cdef int file_sync(int fd) noexcept nogil
-# A name is durable once its directory was synced.
-cdef int file_rename(const char* old, const char* new) noexcept nogil
-cdef int file_unlink(const char* path) noexcept nogil               # a missing file is not an error
-cdef int file_exists(const char* path, bint* exists) noexcept nogil
-# Whether `path` certainly no longer names the open file. `inode` remembers the file between calls; it begins as 0.
-cdef bint file_has_lost_name(int fd, const char* path, uint64_t* inode) noexcept nogil
-cdef int directory_sync(const char* path) noexcept nogil
-cdef int directory_make(const char* path) noexcept nogil            # an existing directory is not an error
-# The directory's own name becomes durable, as far as the one above may be opened at all.
-cdef int directory_sync_name(const char* path) noexcept nogil
 cdef int directory_list(const char* path, Vec[FileName]* names) noexcept nogil
-# A lock that goes with the process, or with the last of those forked from it that keeps the descriptor; EWOULDBLOCK while
-# another has it. `file_unlock` ends it for all of them, and closes the descriptor.
-cdef int file_lock(const char* path, int* fd) noexcept nogil
-cdef void file_unlock(int fd) noexcept nogil
-# Whether any process holds the lock. Creates and writes nothing.
-cdef int file_is_locked(const char* path, bint* locked) noexcept nogil
-# Writes the owner's process id for people; best effort.
-cdef void file_lock_sign(int fd) noexcept nogil
 
 
 # The hooks with which tests replace the system calls. Only `file_faults.pyx` installs any.

@@ -15,7 +15,6 @@ from libcpp.atomic cimport atomic, memory_order_acquire, memory_order_relaxed, m
 from posix.unistd cimport usleep
 
 from tenure._core.vec cimport Vec
-from tenure._storage.owner cimport pass_to_owner
 
 
 cdef extern from *:
@@ -254,6 +253,9 @@ cdef inline const FileHooks* table() noexcept nogil:
 # ---- what callers use ----
 
 cdef void path_join(char* into, const char* folder, const char* name) noexcept nogil:
+    """Writes `folder/name` into PATH_BYTES. What does not fit is cut; `directory_open` leaves space for every name of
+    ours.
+    """
     cdef size_t at = 0
     while folder[0] != 0 and at < PATH_BYTES - 2:
         into[at] = folder[0]
@@ -293,6 +295,7 @@ cdef void file_close(int fd) noexcept nogil:
 
 
 cdef bint file_has_lost_name(int fd, const char* path, uint64_t* inode) noexcept nogil:
+    """Whether `path` certainly no longer names the open file. `inode` remembers the file between calls; it begins as 0."""
     cdef const FileHooks* hooks = table()
     return hooks.has_lost_name != NULL and hooks.has_lost_name(fd, path, inode)
 
@@ -302,6 +305,7 @@ cdef int file_size(int fd, uint64_t* size) noexcept nogil:
 
 
 cdef int file_read(int fd, void* into, size_t size, uint64_t offset, size_t* got) noexcept nogil:
+    """Reads less only at the end of the file."""
     cdef ssize_t count
     got[0] = 0
     while got[0] < size:
@@ -316,6 +320,7 @@ cdef int file_read(int fd, void* into, size_t size, uint64_t offset, size_t* got
 
 
 cdef int file_write(int fd, const void* data, size_t size, uint64_t offset) noexcept nogil:
+    """Writes all of the bytes."""
     cdef ssize_t count
     cdef size_t done = 0
     while done < size:
@@ -330,6 +335,7 @@ cdef int file_write(int fd, const void* data, size_t size, uint64_t offset) noex
 
 
 cdef int file_preallocate(int fd, uint64_t size) noexcept nogil:
+    """Allocates the blocks. New bytes read as zero."""
     cdef char zeros[4096]
     cdef uint64_t at = 0
     cdef size_t part
@@ -354,10 +360,12 @@ cdef int file_sync(int fd) noexcept nogil:
 
 
 cdef int file_rename(const char* old, const char* new) noexcept nogil:
+    """A name is durable once its directory was synced."""
     return table().rename(old, new)
 
 
 cdef int file_unlink(const char* path) noexcept nogil:
+    """A missing file is not an error."""
     return table().unlink(path)
 
 
@@ -380,6 +388,7 @@ cdef int directory_list(const char* path, Vec[FileName]* names) noexcept nogil:
 
 
 cdef int directory_make(const char* path) noexcept nogil:
+    """An existing directory is not an error."""
     if posix_mkdir(path, 0o700) != 0:
         return 0 if errno == EEXIST else errno
     pass_to_owner(path)
@@ -387,6 +396,7 @@ cdef int directory_make(const char* path) noexcept nogil:
 
 
 cdef int directory_sync_name(const char* path) noexcept nogil:
+    """The directory's own name becomes durable, as far as the one above may be opened at all."""
     cdef char above[PATH_BYTES]
     cdef size_t length = strlen(path), i
     if length >= PATH_BYTES:
@@ -405,6 +415,9 @@ cdef int directory_sync_name(const char* path) noexcept nogil:
 
 
 cdef int file_lock(const char* path, int* fd) noexcept nogil:
+    """A lock that goes with the process, or with the last of those forked from it that keeps the descriptor; EWOULDBLOCK
+    while another has it. `file_unlock` ends it for all of them, and closes the descriptor.
+    """
     cdef int result
     fd[0] = posix_open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
     if fd[0] < 0:
@@ -424,6 +437,7 @@ cdef void file_unlock(int fd) noexcept nogil:
 
 
 cdef int file_is_locked(const char* path, bint* locked) noexcept nogil:
+    """Whether any process holds the lock. Creates and writes nothing."""
     cdef int result = 0
     cdef int fd = posix_open(path, O_RDONLY | O_CLOEXEC, 0)
     locked[0] = False
@@ -436,6 +450,7 @@ cdef int file_is_locked(const char* path, bint* locked) noexcept nogil:
 
 
 cdef void file_lock_sign(int fd) noexcept nogil:
+    """Writes the owner's process id for people; best effort."""
     # never through the table: a seam that holds bytes back would keep the descriptor, and so the lock
     cdef char owner[32]
     cdef int length = snprintf(owner, sizeof(owner), b"%d\n", getpid())

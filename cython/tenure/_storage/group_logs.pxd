@@ -1,9 +1,9 @@
-"""What the log knows of each group while it runs: positions and terms, never payloads. The log's thread only."""
+# What the log knows of each group while it runs: positions and terms, never payloads. The log's thread only.
 
 from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._raft.types cimport Entry, HardState, Snapshot
+from tenure._raft.types cimport HardState, Snapshot
 
 cdef struct TermRun:
     uint64_t first_index        # entries from here on, up to the next run, have this term
@@ -25,10 +25,3 @@ cdef inline uint64_t group_base(const GroupLog* log) noexcept nogil:
 
 # Sorted by group. Null: not there, or no memory to create it.
 cdef GroupLog* groups_find(Vec[GroupLog]* groups, uint32_t group, bint create) noexcept nogil
-cdef void groups_release(Vec[GroupLog]* groups) noexcept nogil
-
-# Whether `entry` may come next: it replaces an existing entry or directly follows the last.
-cdef bint group_fits(const GroupLog* log, const Entry* entry) noexcept nogil
-cdef bint group_append(GroupLog* log, const Entry* entry) noexcept nogil                # False without memory
-# `voids`: the entries above the snapshot are of another history, so the log is empty after it. False without memory.
-cdef bint group_snapshot(GroupLog* log, const Snapshot* snapshot, bint* voids) noexcept nogil

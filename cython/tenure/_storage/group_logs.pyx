@@ -39,10 +39,12 @@ cdef void groups_release(Vec[GroupLog]* groups) noexcept nogil:
 
 
 cdef bint group_fits(const GroupLog* log, const Entry* entry) noexcept nogil:
+    """Whether `entry` may come next: it replaces an existing entry or directly follows the last."""
     return group_base(log) < entry.index <= log.last_index + 1
 
 
 cdef bint group_append(GroupLog* log, const Entry* entry) noexcept nogil:
+    """False without memory."""
     cdef TermRun run
     while log.terms.size and log.terms.data[log.terms.size - 1].first_index >= entry.index:
         log.terms.size -= 1
@@ -67,6 +69,9 @@ cdef uint64_t term_at(const GroupLog* log, uint64_t index) noexcept nogil:
 
 
 cdef bint group_snapshot(GroupLog* log, const Snapshot* snapshot, bint* voids) noexcept nogil:
+    """`voids`: the entries above the snapshot are of another history, so the log is empty after it. False without
+    memory.
+    """
     cdef size_t covered = 0
     voids[0] = snapshot.index > group_base(log) and term_at(log, snapshot.index) != snapshot.term
     if log.snapshot == NULL:

@@ -12,22 +12,11 @@ from libc.string cimport memcmp, memcpy, memset
 
 from tenure._core.crc32c cimport crc32c
 from tenure._core.vec cimport Vec
-from tenure._storage.directory cimport Directory, directory_close, directory_inspect
-from tenure._storage.error cimport (
-    DETAIL_NONSENSE, STORAGE_BAD_DIRECTORY, STORAGE_CORRUPT, StorageError, storage_error_set, storage_exception,
-)
-from tenure._storage.file_seam cimport file_close
 from tenure._storage.format cimport (
-    BATCH_CLOSES, RECORD_ENTRY, RECORD_HARD_STATE, RECORD_IS_BASE, RECORD_LAST_INDEX, RECORD_OLDEST_NEEDED,
-    RECORD_SNAPSHOT, BatchHeader, EntryPayload, HardStatePayload, RecordHeader, SegmentHeader, SnapshotPayload,
-    batch_header_stands, file_header_checksum, padded,
+    BATCH_CLOSES, RECORD_ENTRY, RECORD_HARD_STATE, RECORD_IS_BASE, RECORD_LAST_INDEX, RECORD_OLDEST_NEEDED, RECORD_SNAPSHOT,
+    BatchHeader, EntryPayload, HardStatePayload, RecordHeader, SegmentHeader, SnapshotPayload, batch_header_stands,
+    file_header_checksum, padded,
 )
-from tenure._storage.mark cimport mark_read
-from tenure._storage.segment cimport wal_fail
-from tenure._storage.wal cimport (
-    Wal, recovered_group, wal_close, wal_recovered, wal_recovered_count, wal_torn_offset,
-)
-from tenure._storage.wal_recovery cimport Scan, recovery_list, recovery_run, scan_open, scan_read, scan_rest, scan_step
 
 import os
 

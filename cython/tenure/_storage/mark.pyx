@@ -14,12 +14,6 @@ without IDENTITY_HAS_MARK, and a mark counts only with that flag. A log that a t
 from libc.stdint cimport uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
-from tenure._storage.directory cimport Directory, directory_note_mark
-from tenure._storage.error cimport STORAGE_FULL, storage_code_of
-from tenure._storage.file_seam cimport (
-    OPEN_CREATE, OPEN_EXISTING, OPEN_READ_ONLY, PATH_BYTES, directory_sync, file_close, file_open, file_read, file_sync,
-    file_unlink, file_write, path_join,
-)
 from tenure._storage.format cimport MARK_VERSION, MarkFile, file_header_checksum
 
 
@@ -48,6 +42,9 @@ cdef inline int unless_full(int result) noexcept nogil:
 
 
 cdef uint64_t mark_read(const Directory* directory) noexcept nogil:
+    """The recorded number. 0 if the file is missing, unreadable, damaged, foreign, or was left behind by an earlier
+    release.
+    """
     cdef char path[PATH_BYTES]
     cdef MarkFile found, expected
     cdef size_t got = 0
@@ -75,6 +72,7 @@ cdef int create(const Directory* directory, const char* path, int* fd) noexcept 
 
 
 cdef int mark_open(Mark* mark, Directory* directory, uint64_t number) noexcept nogil:
+    """Begins to keep the mark. On return, the file durably records `number`, whatever it held before."""
     cdef char path[PATH_BYTES]
     cdef int result = 0
     cdef bint is_new
@@ -95,6 +93,7 @@ cdef int mark_open(Mark* mark, Directory* directory, uint64_t number) noexcept n
 
 
 cdef int mark_write(Mark* mark, const Directory* directory, uint64_t number) noexcept nogil:
+    """Call only once the batch `number` is durable. Does not sync."""
     if not mark.is_open:
         return 0
     mark.is_synced = False
@@ -109,6 +108,7 @@ cdef int mark_sync(Mark* mark) noexcept nogil:
 
 
 cdef void mark_close(Mark* mark) noexcept nogil:
+    """Does not sync."""
     if mark.is_open:
         file_close(mark.fd)
     mark.is_open = False

@@ -3,6 +3,8 @@
 Files have mode 0600, so a single one of root's would lock the service out. The owner of a member's directory is that of its
 file `identity`, since a volume may belong to another user than the service that writes into it. In a directory without a
 member, it is the directory's own.
+
+Any thread.
 """
 
 from libc.stdio cimport snprintf
@@ -35,6 +37,7 @@ cdef bint find_owner(const char* path, struct_stat* owner) noexcept nogil:
 
 
 cdef void pass_to_owner(const char* path) noexcept nogil:
+    """Call it for each file or directory that was just made. It does nothing unless this process runs as root."""
     cdef struct_stat owner, made
     if geteuid() != 0 or not find_owner(path, &owner) or owner.st_uid == 0 or lstat(path, &made) != 0:
         return

@@ -15,8 +15,6 @@ from libc.stdio cimport snprintf
 from libc.string cimport memset, strlen, strncmp
 
 from tenure._core.crc32c cimport crc32c
-from tenure._storage.error cimport STORAGE_FULL, storage_code_of, storage_error_set
-from tenure._storage.file_seam cimport file_sync, file_write, path_join
 from tenure._storage.format cimport BATCH_CLOSES, BATCH_MAGIC, BatchHeader, batch_header_checksum
 
 cdef enum:
@@ -37,6 +35,7 @@ cdef void segment_path(const Wal* wal, uint64_t sequence, char* into) noexcept n
 
 
 cdef bint segment_sequence(const char* name, uint64_t* sequence) noexcept nogil:
+    """False: not the name of a segment."""
     cdef size_t i
     cdef uint64_t value = 0
     if strlen(name) != 24 or strncmp(name, b"wal-", 4) != 0 or strncmp(name + 20, b".log", 4) != 0:
@@ -53,6 +52,7 @@ cdef bint segment_sequence(const char* name, uint64_t* sequence) noexcept nogil:
 
 
 cdef int wal_fail(Wal* wal, int code, int errno_value, uint64_t offset, const char* path) noexcept nogil:
+    """Stops the log: the first error stays. Returns its code."""
     if wal.error.code == 0:
         storage_error_set(&wal.error, code, errno_value, offset, path)
     return wal.error.code
@@ -64,6 +64,7 @@ cdef int wal_fail_errno(Wal* wal, int errno_value, uint64_t offset, const char* 
 
 cdef void batch_seal(
         const Wal* wal, BatchHeader* batch, uint64_t body_bytes, uint32_t record_count, uint32_t flags) noexcept nogil:
+    """Fills in the header that precedes a body of `body_bytes`, for the batch that comes next at `offset`."""
     memset(batch, 0, sizeof(BatchHeader))
     batch.magic = BATCH_MAGIC
     batch.salt = wal.salt
@@ -79,6 +80,7 @@ cdef void batch_seal(
 
 
 cdef int zero_ahead(Wal* wal, uint64_t size, uint64_t end) noexcept nogil:
+    """Zeroes some blocks ahead of a small batch that ends at `end`, under the same sync. 0 or an errno."""
     cdef int result = 0
     cdef uint64_t until
     if end <= wal.zeroed:
@@ -93,6 +95,7 @@ cdef int zero_ahead(Wal* wal, uint64_t size, uint64_t end) noexcept nogil:
 
 
 cdef int batch_write(Wal* wal, BatchHeader* batch) noexcept nogil:
+    """Writes the sealed batch at the tail and syncs. 0 or an errno; the tail moves only when all of it is durable."""
     cdef uint64_t size = sizeof(BatchHeader) + batch.body_bytes
     cdef int result = file_write(wal.fd, batch, size, wal.tail)
     if result == 0 and not batch.flags & BATCH_CLOSES:
@@ -112,6 +115,7 @@ cdef int batch_write(Wal* wal, BatchHeader* batch) noexcept nogil:
 
 
 cdef int segment_close(Wal* wal) noexcept nogil:
+    """Writes the last batch of the current segment, which says that there is a next one."""
     cdef BatchHeader closing
     batch_seal(wal, &closing, 0, 0, BATCH_CLOSES)
     return batch_write(wal, &closing)

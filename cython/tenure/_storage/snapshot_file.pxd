@@ -1,16 +1,13 @@
-"""Snapshot files: one group's state at one index, in the host's directory beside the log. One thread at a time.
-
-`snap-<group>-<index>-<term>` (hexadecimal) is complete and durable, or damaged; `snapnew-...` is unfinished and
-ignored, except for `snapnew-in-<group>-<index>-<term>-<size>-<checksum>`: the beginning of another member's file, which
-can be resumed.
-"""
+# Snapshot files: one group's state at one index, in the host's directory beside the log. One thread at a time.
+#
+# `snap-<group>-<index>-<term>` (hexadecimal) is complete and durable, or damaged; `snapnew-...` is unfinished and
+# ignored, except for `snapnew-in-<group>-<index>-<term>-<size>-<checksum>`: the beginning of another member's file, which
+# can be resumed.
 
 from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
 from tenure._raft.types cimport Snapshot
-from tenure._storage.directory cimport Directory
-from tenure._storage.error cimport StorageError
 
 cdef enum:
     SNAPSHOT_CHUNK_BYTES = 1 << 20      # no chunk is larger

@@ -23,18 +23,7 @@ from libc.string cimport memcmp, memcpy, memset, strlen, strncmp
 from tenure._core.crc32c cimport crc32c
 from tenure._core.vec cimport Vec
 from tenure._raft.types cimport MAX_MEMBERS, Configuration, Snapshot
-from tenure._storage.directory cimport Directory
-from tenure._storage.error cimport (
-    STORAGE_CORRUPT, STORAGE_FOREIGN, STORAGE_MEMORY, STORAGE_NEWER_FORMAT, STORAGE_OK, StorageError, storage_code_of,
-    storage_error_set, storage_exception,
-)
-from tenure._storage.file_seam cimport (
-    OPEN_CREATE, OPEN_EXISTING, OPEN_READ_ONLY, FileName, directory_list, directory_sync, file_close, file_open,
-    file_read, file_rename, file_size, file_sync, file_truncate, file_unlink, file_write, path_join,
-)
-from tenure._storage.format cimport (
-    SNAPSHOT_VERSION, ChunkHeader, SnapshotFooter, SnapshotHeader, file_header_checksum,
-)
+from tenure._storage.format cimport SNAPSHOT_VERSION, ChunkHeader, SnapshotFooter, SnapshotHeader, file_header_checksum
 
 import os
 

@@ -3,10 +3,6 @@
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
-from tenure._storage.file_seam cimport (
-    OPEN_CREATE, OPEN_EXISTING, OPEN_READ_ONLY, PATH_BYTES, file_close, file_open, file_read, file_write, path_join,
-)
-
 
 cdef extern from "tenure/_core/time_namespace.hpp" namespace "tenure" nogil:
     int64_t clock_offset_ns() noexcept

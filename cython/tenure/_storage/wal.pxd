@@ -1,11 +1,8 @@
-"""The write-ahead log of one host, shared by its groups. One thread at a time (the log writer; the opener before it starts)."""
+# The write-ahead log of one host, shared by its groups. One thread at a time (the log writer; the opener before it starts).
 
 from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._raft.types cimport Entry, HardState, Snapshot
-from tenure._storage.directory cimport Directory
-from tenure._storage.error cimport StorageError
-from tenure._storage.wal_state cimport MayLose, RecoveredGroup, Wal
 
 # Recovers what the directory holds, or starts a new log. Null with `error` filled in. For tools: it ignores the mark.
 cdef Wal* wal_open(
@@ -30,13 +27,7 @@ cdef int wal_flush(Wal* wal) noexcept nogil
 cdef int wal_check_name(Wal* wal) noexcept nogil
 # Syncs the mark, if it has changed. Closing does so too, and so does a flush with a vote. Returns the log's code.
 cdef int wal_sync_mark(Wal* wal) noexcept nogil
-# Deletes the segments that no group needs any more; every flush that carried a snapshot does so by itself.
-cdef int wal_compact(Wal* wal) noexcept nogil
 # How many segments are there, and the group whose missing snapshot keeps the oldest (valid where there is more than one).
 cdef size_t wal_segments(Wal* wal, uint32_t* pinned_by) noexcept nogil
 cdef const StorageError* wal_error(Wal* wal) noexcept nogil
-cdef uint64_t wal_syncs(Wal* wal) noexcept nogil
-cdef uint64_t wal_bytes(Wal* wal) noexcept nogil
 cdef void wal_close(Wal* wal) noexcept nogil
-
-cdef object recovered_group(RecoveredGroup* found)      # as Python sees it

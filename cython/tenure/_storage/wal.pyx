@@ -26,39 +26,19 @@ a sync that failed is never repeated. One thread at a time.
 
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
-from libc.stdint cimport int32_t, uint8_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, memset
 
 from tenure._core.blob cimport blob_new, blob_release
-from tenure._core.crc32c cimport crc32c as native_crc32c, crc32c_portable
+from tenure._core.crc32c cimport crc32c, crc32c_portable
 from tenure._core.vec cimport Vec
 from tenure._raft.types cimport MAX_MEMBERS, Configuration, Entry, HardState, Snapshot, entries_release
-from tenure._storage.directory cimport (
-    Directory, directory_close, directory_identify, directory_mark_log, directory_open,
-)
-from tenure._storage.error cimport (
-    STORAGE_BAD_DIRECTORY, STORAGE_FULL, STORAGE_MEMORY, STORAGE_MISUSE, STORAGE_OK, STORAGE_REMOVED, StorageError,
-    storage_code_of, storage_error_set, storage_exception,
-)
-from tenure._storage.file_seam cimport (
-    OPEN_CREATE, PATH_BYTES, directory_sync, file_close, file_has_lost_name, file_open, file_preallocate, file_rename,
-    file_sync, file_unlink, file_write, path_join,
-)
 from tenure._storage.format cimport (
     FORMAT_VERSION, RECORD_ENTRY, RECORD_HARD_STATE, RECORD_IS_BASE, RECORD_LAST_INDEX, RECORD_OLDEST_NEEDED,
     RECORD_SNAPSHOT, SNAPSHOT_VOIDS, BatchHeader, EntryPayload, HardStatePayload, RecordHeader, SegmentHeader,
     SnapshotPayload, file_header_checksum, padded,
 )
-from tenure._storage.group_logs cimport (
-    GroupLog, group_append, group_base, group_fits, group_snapshot, groups_find, groups_release,
-)
-from tenure._storage.mark cimport mark_close, mark_open, mark_path, mark_read, mark_remove, mark_sync, mark_write
-from tenure._storage.segment cimport (
-    batch_seal, batch_write, segment_close, segment_path, segment_reserve, wal_fail, wal_fail_errno, zero_ahead,
-)
-from tenure._storage.wal_recovery cimport recovery_list, recovery_run
-from tenure._storage.wal_state cimport ClosedSegment, MayLose, SegmentUse
 
 import os
 
@@ -603,6 +583,7 @@ cdef int wal_flush(Wal* wal) noexcept nogil:
 
 
 cdef int wal_compact(Wal* wal) noexcept nogil:
+    """Deletes the segments that no group needs any more; every flush that carried a snapshot does so by itself."""
     if wal.error.code == 0 and first_needed(wal) != wal.oldest_needed:
         if not put_number(&wal.batch, RECORD_OLDEST_NEEDED, 0, 0, wal.oldest_needed):
             return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
@@ -631,19 +612,8 @@ cdef uint64_t wal_bytes(Wal* wal) noexcept nogil:
 
 # ---- the Python edge: for tests and tools ----
 
-cdef tuple ids(const uint64_t* members, int32_t count):
-    return tuple([members[i] for i in range(count)])
-
-
-cdef int32_t fill_ids(uint64_t* into, object members) except -1:
-    if len(members) > MAX_MEMBERS:
-        raise InvalidArgument(f"a configuration has at most {MAX_MEMBERS} members of a kind")
-    for i, member in enumerate(members):
-        into[i] = member
-    return len(members)
-
-
 cdef object recovered_group(RecoveredGroup* found):
+    """Converts a group for Python."""
     cdef size_t i
     cdef Entry* entry
     cdef Configuration* members = &found.snapshot.configuration
@@ -862,10 +832,6 @@ def crc32c_of(data, uint32_t seed=0, *, bint portable=False) -> int:
     cdef Py_buffer view     # a typed memoryview would triple this module's compile time
     cdef uint32_t checksum
     PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
-    checksum = crc32c_portable(seed, view.buf, view.len) if portable else native_crc32c(seed, view.buf, view.len)
+    checksum = crc32c_portable(seed, view.buf, view.len) if portable else crc32c(seed, view.buf, view.len)
     PyBuffer_Release(&view)
     return checksum
-
-
-# The names under which Python imports these.
-crc32c = crc32c_of

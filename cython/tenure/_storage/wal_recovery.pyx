@@ -27,24 +27,11 @@ from tenure._core.blob cimport blob_new, blob_release
 from tenure._core.crc32c cimport crc32c
 from tenure._core.vec cimport Vec
 from tenure._raft.types cimport MAX_MEMBERS, Entry, Snapshot, entries_release
-from tenure._storage.error cimport (
-    DETAIL_BEFORE_MARK, DETAIL_NONE, DETAIL_NONSENSE, DETAIL_SHORT, STORAGE_BAD_DIRECTORY, STORAGE_CORRUPT,
-    STORAGE_FOREIGN, STORAGE_MEMORY, STORAGE_NEWER_FORMAT, StorageError, storage_error_set,
-)
-from tenure._storage.file_seam cimport (
-    OPEN_EXISTING, OPEN_READ_ONLY, PATH_BYTES, FileName, directory_list, directory_sync, file_close, file_open,
-    file_preallocate, file_read, file_size, file_sync, file_unlink, file_write, path_join,
-)
 from tenure._storage.format cimport (
     BATCH_CLOSES, BATCH_MAGIC, FORMAT_VERSION, MAX_SEGMENT_BYTES, RECORD_ENTRY, RECORD_HARD_STATE, RECORD_IS_BASE,
     RECORD_LAST_INDEX, RECORD_OLDEST_NEEDED, RECORD_SNAPSHOT, SNAPSHOT_VOIDS, BatchHeader, EntryPayload, HardStatePayload,
     RecordHeader, SegmentHeader, SnapshotPayload, batch_header_stands, file_header_checksum, padded,
 )
-from tenure._storage.group_logs cimport GroupLog, group_append, group_snapshot, groups_find
-from tenure._storage.segment cimport (
-    segment_close, segment_path, segment_sequence, wal_fail, wal_fail_errno,
-)
-from tenure._storage.wal_state cimport ClosedSegment, RecoveredGroup, SegmentUse
 
 cdef enum:
     CHUNK_BYTES = 1 << 20
@@ -68,6 +55,7 @@ cdef struct Recovery:
 # ---- the directory ----
 
 cdef bint recovery_list(Wal* wal, Vec[uint64_t]* sequences) noexcept nogil:
+    """The sequence numbers of the segments that the directory holds, sorted. False with the error filled in."""
     cdef Vec[FileName] names
     cdef size_t i, at
     cdef uint64_t sequence = 0
@@ -286,7 +274,10 @@ cdef bint fail_damaged(Wal* wal, const Scan* scan) noexcept nogil:
 
 
 cdef bint scan_open(Wal* wal, Scan* scan, uint64_t sequence) noexcept nogil:
-    """Open a segment and check its header."""
+    """Open a segment and check its header. This and the other steps of a scan return False with the error filled in.
+
+    The caller closes `scan.fd`, unless it is negative.
+    """
     cdef SegmentHeader header
     cdef size_t got = 0
     cdef int result
@@ -349,6 +340,7 @@ cdef bint scan_read(Wal* wal, Scan* scan, BatchHeader* header, Vec[char]* body, 
 
 
 cdef void scan_step(Scan* scan, const BatchHeader* header) noexcept nogil:
+    """Advances past the batch that was read."""
     scan.synced = max(scan.synced, header.synced)
     scan.at += sizeof(BatchHeader) + header.body_bytes
     scan.previous = header.checksum
@@ -376,7 +368,9 @@ cdef bint scan_batch(Wal* wal, Scan* scan, Recovery* recovery, uint32_t* flags, 
 
 
 cdef bint scan_rest(Wal* wal, Scan* scan) noexcept nogil:
-    """Scan past the end: what the headers there record as durable, and how far non-zero bytes reach."""
+    """Check what follows the last batch, a torn tail or damage: what headers there record as durable, and where zeros
+    begin.
+    """
     cdef char* chunk
     cdef uint64_t at = scan.at, i
     cdef size_t got = 0, fresh, capacity = <size_t> min(<uint64_t> CHUNK_BYTES, scan.size - scan.at)
@@ -703,6 +697,9 @@ cdef bint repair(Wal* wal, const Vec[uint64_t]* sequences, Scan* before_last, Sc
 
 
 cdef bint recovery_run(Wal* wal, const Vec[uint64_t]* sequences) noexcept nogil:
+    """Reads the segments, checks everything, and only then repairs the tail, unless the log is read-only; leaves the
+    last segment open for writing. False with the error filled in, and nothing changed unless the repair itself failed.
+    """
     cdef Recovery recovery
     cdef Scan before_last
     cdef Scan last

@@ -1,13 +1,9 @@
-"""The structs of the write-ahead log. Its functions are in `wal.pxd`, `wal_recovery.pxd` and `segment.pxd`."""
+# The structs of the write-ahead log. Its functions are in `wal.pxd`, `wal_recovery.pxd` and `segment.pxd`.
 
 from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
 from tenure._raft.types cimport Entry, HardState, Snapshot
-from tenure._storage.directory cimport Directory
-from tenure._storage.error cimport StorageError
-from tenure._storage.group_logs cimport GroupLog
-from tenure._storage.mark cimport Mark
 
 cdef struct RecoveredGroup:
     uint32_t group

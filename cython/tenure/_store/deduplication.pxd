@@ -1,46 +1,45 @@
-"""Deduplication: a request with an unknown outcome may be resent, and is still executed only once. See rule 10 in
-docs/internals/design/0007-evaluation.md, and Ongaro's dissertation, section 6.3.
-
-Each client has a random id, its *session*, and numbers its requests. If a request changed something, the leader stores the
-answer in the state, in the same atomic write. A resent copy gets the stored answer, at whichever member the copy arrives.
-
-A first copy that changed nothing leaves no record, so it needs no entry in the log. A *repetition* is a copy that is sent
-while an earlier one has no outcome. A repetition is marked, and its answer is stored even if it changed nothing. The
-reason is that the earlier copy may still arrive: a late deletion would remove a key that was created in between. So the
-answer to a repetition is final for every copy. A sender has three duties:
-
-    it marks every repetition;
-    it uses only the answer to its last copy;
-    if the leader refuses to evaluate a repetition, the sender reports an unknown outcome, since a refusal is not stored.
-
-The mark is a *padded* `below` (see the format): its varint ends in a redundant zero byte. Builds that do not know the
-mark read the same number.
-
-The requests of one connection have an order. A retry that is evaluated after a later request of its connection would see
-that request's effect: a pipeline's LRANGE would miss the list that its DEL has removed. So the numbers of such requests
-name their connection (`number_in_lane`), and a repetition that was overtaken is refused. The answer to the first attempt is
-lost, and its outcome unknown. Numbers without a connection have no order among each other.
-
-Two processes may come to share a session, as clones of one process. Both then give the same number to different requests.
-The numbers of tenure's own clients (`number_for_client`) therefore end in a digest of the request, and the second request
-is refused. Builds that do not check the digest see an ordinary number.
-
-    request    language u8 = 3, session u64, then numbers (tree/codec.pxd): number, below (padded in a repetition);
-               a request in another language
-    last word  language u8 = 3, session u64: the session has ended, and needs no answers (state/old_answers.pxd)
-    state      in the group's own database: key "once" and the session;
-               a hash: number u64 (highest byte first) -> answer (empty: it is not kept), `below` u64
-
-`below` means that the session has the outcomes of all lower numbers, so their answers are dropped. The answer with the
-highest number has the highest `below`. That `below` shows which requests are finished, and late copies of finished
-requests are refused. A session expires a day after its last stored answer. Clients retry for at most REPEATED_MS.
-"""
+# Deduplication: a request with an unknown outcome may be resent, and is still executed only once. See rule 10 in
+# docs/internals/design/0007-evaluation.md, and Ongaro's dissertation, section 6.3.
+#
+# Each client has a random id, its *session*, and numbers its requests. If a request changed something, the leader stores the
+# answer in the state, in the same atomic write. A resent copy gets the stored answer, at whichever member the copy arrives.
+#
+# A first copy that changed nothing leaves no record, so it needs no entry in the log. A *repetition* is a copy that is sent
+# while an earlier one has no outcome. A repetition is marked, and its answer is stored even if it changed nothing. The
+# reason is that the earlier copy may still arrive: a late deletion would remove a key that was created in between. So the
+# answer to a repetition is final for every copy. A sender has three duties:
+#
+#     it marks every repetition;
+#     it uses only the answer to its last copy;
+#     if the leader refuses to evaluate a repetition, the sender reports an unknown outcome, since a refusal is not stored.
+#
+# The mark is a *padded* `below` (see the format): its varint ends in a redundant zero byte. Builds that do not know the
+# mark read the same number.
+#
+# The requests of one connection have an order. A retry that is evaluated after a later request of its connection would see
+# that request's effect: a pipeline's LRANGE would miss the list that its DEL has removed. So the numbers of such requests
+# name their connection (`number_in_lane`), and a repetition that was overtaken is refused. The answer to the first attempt is
+# lost, and its outcome unknown. Numbers without a connection have no order among each other.
+#
+# Two processes may come to share a session, as clones of one process. Both then give the same number to different requests.
+# The numbers of tenure's own clients (`number_for_client`) therefore end in a digest of the request, and the second request
+# is refused. Builds that do not check the digest see an ordinary number.
+#
+#     request    language u8 = 3, session u64, then numbers (tree/codec.pxd): number, below (padded in a repetition);
+#                a request in another language
+#     last word  language u8 = 3, session u64: the session has ended, and needs no answers (state/old_answers.pxd)
+#     state      in the group's own database: key "once" and the session;
+#                a hash: number u64 (highest byte first) -> answer (empty: it is not kept), `below` u64
+#
+# `below` means that the session has the outcomes of all lower numbers, so their answers are dropped. The answer with the
+# highest number has the highest `below`. That `below` shows which requests are finished, and late copies of finished
+# requests are refused. A session expires a day after its last stored answer. Clients retry for at most REPEATED_MS.
 
 from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob, blob_begin, blob_finish, blob_retain
 from tenure._core.vec cimport Vec
-from tenure._store.tree.codec cimport Reader, put_number, reader_of, take_number
+from tenure._store.tree.compiled cimport Reader, put_number, reader_of, take_number
 
 cdef enum:
     LANE_BITS = 16

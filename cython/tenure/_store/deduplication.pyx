@@ -5,23 +5,19 @@ is one client's id, and `below` is the number below which that client has all ou
 request, and a *lane* is a connection whose requests are ordered. `deduplication.pxd` has the rules and the formats.
 """
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from tenure._core.evaluation cimport (
-    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_PAUSED, EVALUATION_BLOCKED,
+    EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_PAUSED,
 )
 from tenure._core.vec cimport Vec
-from tenure._store.machine cimport LANGUAGE_DEDUPLICATED, Language, add_language, while_paused_in, evaluate_in, resume_in
-from tenure._store.state.blocked_requests cimport blocked_forget, blocked_identify, blocked_signal
-from tenure._store.state.effects cimport drop_element, end_of, key_find, put_element, set_end
-from tenure._store.state.elements cimport (
-    TYPE_HASH, Element, Walk, element_find, walk_back, walk_element, walk_first, walk_last, walk_seek,
+from tenure._store.state.compiled cimport (
+    TYPE_HASH, Deduplication, Element, Store, Walk, blocked_forget, blocked_identify, blocked_signal, drop_answers,
+    drop_element, element_find, end_of, key_find, put_element, set_end, store_atomic_write, store_changed, store_undo,
+    walk_back, walk_element, walk_first, walk_last, walk_seek,
 )
-from tenure._store.state.old_answers cimport drop_answers
-from tenure._store.state.store cimport Deduplication, Store, store_atomic_write, store_changed, store_undo
-from tenure._store.tree.codec cimport Reader, take_number
-from tenure._store.tree.node cimport OWN_DATABASE, Item, Key
+from tenure._store.tree.compiled cimport OWN_DATABASE, Item, Key, Reader, take_number
 
 
 cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
@@ -306,7 +302,7 @@ def encode_deduplicated(uint64_t session, uint64_t number, uint64_t below, bytes
 
 
 def encode_for_client(uint64_t session, uint64_t number, uint64_t below, bytes request not None) -> bytes:
-    """Like `encode_deduplicated`, with a digest of the request in its number. A different request with this number is then refused."""
+    """Like `encode_deduplicated`, with a digest in its number. A different request with this number is then refused."""
     cdef uint64_t digest = digest_bytes(request, len(request), 0)
     return encode_deduplicated(session, number_for_client(number, digest), number_for_client(below, 0), request)
 
@@ -322,7 +318,3 @@ deduplication_language.evaluate = evaluate_deduplicated
 deduplication_language.resume = resume_deduplicated
 deduplication_language.while_paused = answer_while_paused
 add_language(LANGUAGE_DEDUPLICATED, &deduplication_language)
-
-
-# The names under which Python imports these.
-encode = encode_deduplicated

@@ -13,35 +13,28 @@ the caller identifies a request that may block.
 """
 
 cimport cython
+from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memset
 from libcpp.atomic cimport memory_order_release
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
-
 from tenure._core.blob cimport BLOB_HEADER_BYTES, Blob
+from tenure._core.compiled cimport MACHINE_OK, StateMachine
 from tenure._core.evaluation cimport (
     EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_PAUSED, EVALUATION_TOO_LARGE,
 )
-from tenure._core.state_machine cimport MACHINE_OK, StateMachine
 from tenure._core.vec cimport Vec
 from tenure._store.freshness cimport MAX_PREFIXES, Freshness, Instant
-from tenure._store.machine cimport KeyValueMachine, journal_of
-from tenure._store.state.changes cimport (
+from tenure._store.state.compiled cimport (
     ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_KINDS, EFFECT_MESSAGE, EFFECT_MOVE,
-    EFFECT_SWAP, EFFECT_TIME, Change, take_change,
+    EFFECT_SWAP, EFFECT_TIME, Change, Chunks, Loading, Store, chunks_of, effects_check, end_of, level_set, loading_into,
+    move_date, store_atomic_write, store_entry_bytes, store_follow, store_lead, store_set_clock, take_change,
 )
-from tenure._store.state.chunks cimport Chunks, Loading, chunks_of, loading_into
-from tenure._store.state.effects cimport effects_check, end_of, move_date
-from tenure._store.state.level cimport level_set
-from tenure._store.state.store cimport Store, store_atomic_write, store_entry_bytes, store_follow, store_lead, store_set_clock
-from tenure._store.tree.codec cimport Reader, reader_of
-from tenure._store.tree.node cimport BY_KEY, Item, Key, field_ends_of, item_key
-from tenure._store.tree.space cimport space_offset, space_ready, space_take
-from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_seek
-from tenure._store.tree.versions cimport versions_commit, versions_ready, versions_seal
-from tenure._store.views.journal cimport journal_announce, journal_restart
-from tenure._store.views.reading cimport View, is_ours, key_of
+from tenure._store.tree.compiled cimport (
+    BY_KEY, Cursor, Item, Key, Reader, cursor_item, cursor_next, cursor_seek, field_ends_of, item_key, reader_of,
+    space_offset, space_ready, space_take, versions_commit, versions_ready, versions_seal,
+)
+from tenure._store.views.compiled cimport View, is_ours, journal_announce, journal_restart, key_of
 
 cdef enum:
     DUMP_CHUNK_BYTES = 1 << 20
@@ -327,7 +320,3 @@ cdef class Driver:
         cdef Key first
         key_of(prefix, &first)
         return has_ttl_in(self.store, 0, first) or has_ttl_in(self.store, field_ends_of(0), first)
-
-
-# The names under which Python imports these.
-DONE = REQUEST_DONE

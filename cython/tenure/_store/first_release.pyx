@@ -9,15 +9,12 @@ barrier that makes a read linearizable. A read returns UNDECIDED if only this me
 (views/reading.pxd). An *engine* is the Python object that runs a member, and owns the member's machine.
 """
 
+from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
-
-from tenure._core.state_machine cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK
+from tenure._core.compiled cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK
 from tenure._core.vec cimport Vec
-
-from tenure._store.host_driver import HostDriver
 
 cdef enum:
     COUNTER_BITS = 16           # `last_commit_ts` shifts the time in milliseconds left by this many bits

@@ -13,7 +13,7 @@ from libc.stdint cimport int64_t
 from libcpp.atomic cimport atomic, memory_order_acquire
 from posix.time cimport CLOCK_REALTIME_COARSE, clock_gettime, timespec
 
-from tenure._core.clock cimport clock_now_ns
+from tenure._core.compiled cimport clock_now_ns
 
 cdef enum:
     MAX_PREFIXES = 64

@@ -7,17 +7,14 @@ is the number by which the caller identifies a request that may block.
 """
 
 cimport cython
+from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 from libcpp.atomic cimport memory_order_release
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
-
-from tenure._core.applied_index cimport AppliedIndex
 from tenure._core.blob cimport Blob, blob_release
-from tenure._core.clock cimport clock_wall_ms
+from tenure._core.compiled cimport AppliedIndex, NativeMachine, StateMachine, clock_wall_ms
 from tenure._core.evaluation cimport EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_TOO_LARGE, HEARD_ALL, HEARD_SOME, Builds
-from tenure._core.state_machine cimport NativeMachine, StateMachine
 from tenure._core.vec cimport Vec
 
 from tenure.errors import TooLarge

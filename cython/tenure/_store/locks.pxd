@@ -1,43 +1,41 @@
-"""Locks: the holder of each name, its expiry, and the queue of waiting requests.
-
-    request    language u8 = 4, then numbers and strings (tree/codec.pxd): kind (LockRequest), name, holder,
-               the lock's TTL in milliseconds, how many milliseconds to wait for the lock; then, optionally, a note
-               and the number 0
-    answer     the token, 0 = the caller does not hold the lock; a padded 0 = the request was dismissed from the queue
-    state      in the group's own database: key "lock" and the name; its value: token u64, holder; its TTL is the lock's.
-               After a LOCK_TAKE with a note, the value continues: the group's time when it was taken u64, the note.
-               Key "took" and the holder u64; its value: the token u64 that a repetition got, and 8 more bytes
-               if the repetition was dismissed; this key expires after a day
-
-A *holder* is a random number drawn for each attempt to take a lock. A *token* is the store's version (its count of atomic
-writes) at which the lock was taken, so tokens only increase. A service that remembers the highest token can reject a holder
-that does not know yet that it has lost the lock. Blocked requests are served in order of arrival. A LOCK_GIVE_BACK also
-cancels the same holder's blocked requests.
-
-A *note* tells operators who the holder is. Leaders up to release 3757888 reject a request with a note as malformed.
-
-A process that lets a lock expire has probably stalled. Each of its waiting requests would take the lock in turn, and
-block it for another TTL. So the expiry *dismisses* the requests that have the same note as the expired lock: they are
-removed from the queue. A request is dismissed only if its note ends with a newline, by which a client says that it will
-ask again under a new holder. Clients up to release 01a181e4 would mistake a dismissal for a timeout.
-
-A client's lock requests have no deduplication number, because the holder identifies them. A client that repeats LOCK_TAKE
-*pads* its last number: it encodes that number with a needless zero byte (deduplication.pxd). The answer is then stored, and
-is final for that holder: a late copy takes nothing. Late copies of the other kinds can only renew or release a lock that
-the same holder still has.
-
-A member *withdraws* a LOCK_TAKE whose connection has ended, by sending the same request with the kind LOCK_GIVE_BACK and
-the last number padded. Earlier releases of tenure do not pad that number. Their withdrawals are recognised by a time to
-wait above 0, which a client's own LOCK_GIVE_BACK never has. A withdrawal is ignored once a *repetition* (a repeated
-LOCK_TAKE) was answered, since the client has come back on another connection and relies on that answer.
-"""
+# Locks: the holder of each name, its expiry, and the queue of waiting requests.
+#
+#     request    language u8 = 4, then numbers and strings (tree/codec.pxd): kind (LockRequest), name, holder,
+#                the lock's TTL in milliseconds, how many milliseconds to wait for the lock; then, optionally, a note
+#                and the number 0
+#     answer     the token, 0 = the caller does not hold the lock; a padded 0 = the request was dismissed from the queue
+#     state      in the group's own database: key "lock" and the name; its value: token u64, holder; its TTL is the lock's.
+#                After a LOCK_TAKE with a note, the value continues: the group's time when it was taken u64, the note.
+#                Key "took" and the holder u64; its value: the token u64 that a repetition got, and 8 more bytes
+#                if the repetition was dismissed; this key expires after a day
+#
+# A *holder* is a random number drawn for each attempt to take a lock. A *token* is the store's version (its count of atomic
+# writes) at which the lock was taken, so tokens only increase. A service that remembers the highest token can reject a holder
+# that does not know yet that it has lost the lock. Blocked requests are served in order of arrival. A LOCK_GIVE_BACK also
+# cancels the same holder's blocked requests.
+#
+# A *note* tells operators who the holder is. Leaders up to release 3757888 reject a request with a note as malformed.
+#
+# A process that lets a lock expire has probably stalled. Each of its waiting requests would take the lock in turn, and
+# block it for another TTL. So the expiry *dismisses* the requests that have the same note as the expired lock: they are
+# removed from the queue. A request is dismissed only if its note ends with a newline, by which a client says that it will
+# ask again under a new holder. Clients up to release 01a181e4 would mistake a dismissal for a timeout.
+#
+# A client's lock requests have no deduplication number, because the holder identifies them. A client that repeats LOCK_TAKE
+# *pads* its last number: it encodes that number with a needless zero byte (deduplication.pxd). The answer is then stored, and
+# is final for that holder: a late copy takes nothing. Late copies of the other kinds can only renew or release a lock that
+# the same holder still has.
+#
+# A member *withdraws* a LOCK_TAKE whose connection has ended, by sending the same request with the kind LOCK_GIVE_BACK and
+# the last number padded. Earlier releases of tenure do not pad that number. Their withdrawals are recognised by a time to
+# wait above 0, which a client's own LOCK_GIVE_BACK never has. A withdrawal is ignored once a *repetition* (a repeated
+# LOCK_TAKE) was answered, since the client has come back on another connection and relies on that answer.
 
 from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob, blob_begin, blob_finish, blob_new
 from tenure._core.vec cimport Vec
-from tenure._store.deduplication cimport is_padded, pad
-from tenure._store.tree.codec cimport Reader, number_bytes, put_number, reader_of, take_bytes, take_number
+from tenure._store.tree.compiled cimport Reader, number_bytes, put_number, reader_of, take_bytes, take_number
 
 cdef enum:
     LOCK_NAME = 4               # the first byte of a request, which names its format: LANGUAGE_LOCK (machine.pxd)

@@ -19,21 +19,16 @@ the level does not matter. Leaders up to release 39ca597c reject the request as 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
-from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_BLOCKED
+from tenure._core.evaluation cimport EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY
 from tenure._core.vec cimport Vec
-from tenure._store.deduplication cimport SESSION_MS, is_padded
-from tenure._store.machine cimport LANGUAGE_LOCK, Language, add_language
-from tenure._store.state.blocked_requests cimport (
-    WITHDRAWN, Waiter, blocked_add, blocked_named, blocked_touch, blocked_withdraw,
+from tenure._store.state.compiled cimport (
+    EFFECT_LOSE_MORE, WITHDRAWN, Store, Waiter, blocked_add, blocked_named, blocked_touch, blocked_withdraw, drop_key,
+    end_of, key_find, put_string, set_end, store_atomic_write, store_key, store_undo, value_bytes,
 )
-from tenure._store.state.changes cimport EFFECT_LOSE_MORE
-from tenure._store.state.effects cimport drop_key, end_of, key_find, put_string, set_end
-from tenure._store.state.elements cimport value_bytes
-from tenure._store.state.store cimport Store, store_key, store_atomic_write, store_undo
-from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
-from tenure._store.tree.node cimport OWN_DATABASE, Item, Key
-from tenure._store.tree.versions cimport Savepoint
-from tenure._store.views.reading cimport key_of
+from tenure._store.tree.compiled cimport (
+    NUMBER_BYTES, OWN_DATABASE, Item, Key, Reader, Savepoint, put_bytes, put_number, take_bytes, take_number,
+)
+from tenure._store.views.compiled cimport key_of
 
 cdef enum:
     MAX_NAME = 1024
@@ -273,8 +268,9 @@ FREE = LOCK_FREE
 FOR_EVER_MS = <uint64_t>LONGEST_MS
 
 
-def encode_lock_request(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, uint64_t timeout_ms=0,
-           bytes note not None=b"") -> bytes:
+def encode_lock_request(
+        int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, uint64_t timeout_ms=0,
+        bytes note not None=b"") -> bytes:
     """Encode a lock request. Raises ValueError if the name or the note is too long."""
     cdef char head[MAX_NAME + MAX_NOTE + 8 * NUMBER_BYTES]
     cdef Vec[char] out
@@ -313,8 +309,3 @@ def decode_lock_answer(bytes answer not None) -> int:
     if r.bad or r.at != r.end:
         raise ValueError("not the answer to a lock's request")
     return token
-
-
-# The names under which Python imports these.
-encode = encode_lock_request
-decode = decode_lock_answer

@@ -1,18 +1,16 @@
-"""The store as the state machine of a group: what a host calls, and the languages that its requests are written in.
+# The store as the state machine of a group: what a host calls, and the languages that its requests are written in.
+#
+# A *language* is a request format, named by a request's first byte. Modules such as `_redis` and `_store.transaction`
+# register theirs. A build that lacks a language refuses its requests, but still applies the effects that other builds have
+# logged for them. *Effects* are the changes that evaluating a request produces (state/effects.pxd). A *host* runs one member
+# of the group. A long request may *pause*, so that the host can do other work before it resumes that request.
 
-A *language* is a request format, named by a request's first byte. Modules such as `_redis` and `_store.transaction`
-register theirs. A build that lacks a language refuses its requests, but still applies the effects that other builds have
-logged for them. *Effects* are the changes that evaluating a request produces (state/effects.pxd). A *host* runs one member
-of the group. A long request may *pause*, so that the host can do other work before it resumes that request.
-"""
-
-from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.first_release cimport EarlierMachine
-from tenure._store.state.store cimport Store
-from tenure._store.tree.node cimport Root
-from tenure._store.views.journal cimport Journal
+from tenure._store.state.compiled cimport Store
+from tenure._store.tree.compiled cimport Root
+from tenure._store.views.compiled cimport Journal
 
 cdef enum LanguageName:
     # The first byte of a request.
@@ -38,8 +36,6 @@ cdef int add_language(LanguageName name, const Language* language) except -1
 # deduplication, calls these functions for the inner request.
 cdef int evaluate_in(
     Store* store, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil
-cdef int resume_in(Store* store, Vec[char]* answer, bint give_up) noexcept nogil
-cdef bint while_paused_in(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
 
 cdef Journal* journal_of(const Store* s) noexcept nogil        # null unless a `KeyValueMachine` has opened the store
 

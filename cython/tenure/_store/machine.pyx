@@ -11,53 +11,36 @@ is the ring of recently applied entries that watchers read (views/journal.pxd).
 """
 
 cimport cython
-from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t, uint8_t
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memset
 from libcpp.atomic cimport memory_order_relaxed, memory_order_release
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
-
 from tenure._core.blob cimport Blob
+from tenure._core.compiled cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK, StateMachine
 from tenure._core.evaluation cimport (
     EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, MAX_TOGETHER, Builds, Committed, Evaluation,
 )
-from tenure._core.state_machine cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK, StateMachine
-from tenure._store.first_release cimport EarlierMachine
-from tenure._store.state.blocked_requests cimport (
-    BY_ID, BlockedRequests, WaitedKey, Waiter, blocked_drop, blocked_forget, blocked_name, blocked_name_late, blocked_pass,
-    blocked_signalled,
+from tenure._store.state.compiled cimport (
+    APPLIED, BY_ID, DUMP_END, DUMP_MALFORMED, DUMP_NO_MEMORY, EFFECT_KINDS, MAX_VALUE, SETTING_DATABASES, SETTING_LIMIT,
+    SETTING_POLICY, TYPE_STRING, BlockedRequests, Dump, Listener, Load, WaitedKey, Waiter, blocked_drop, blocked_forget,
+    blocked_name, blocked_name_late, blocked_pass, blocked_signalled, collect_expired, date_of, drop_outdated_changes,
+    dump_free, dump_new, dump_read, effects_check, end_of, first_expiry_ms, has_to_evict, key_find, level_follow, level_load,
+    level_record, load_adopt, load_end, load_feed, load_free, load_new, make_room, store_apply, store_apply_together,
+    store_atomic_write, store_digest, store_entry, store_entry_bytes, store_follow, store_follow_date, store_follow_settings,
+    store_lead, store_listen, store_listen_no_more, store_logged, store_new, store_refused, store_release, store_replaced,
+    store_retain, store_set_clock, store_tidy, store_time_ms, store_withdraw, sweep_answers, take_reads, uses_read,
 )
-from tenure._store.state.changes cimport EFFECT_KINDS, MAX_VALUE
-from tenure._store.state.collector cimport collect_expired, first_expiry_ms
-from tenure._store.state.dump cimport (
-    DUMP_END, DUMP_MALFORMED, DUMP_NO_MEMORY, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end,
-    load_feed, load_free, load_new,
+from tenure._store.tree.compiled cimport (
+    BY_KEY, OWN_DATABASE, Cursor, Item, Key, Root, Shared, cursor_first, cursor_item, cursor_next, item_key, tree_count,
+    versions_pin, versions_unpin,
 )
-from tenure._store.state.effects cimport effects_check, end_of, key_find
-from tenure._store.state.elements cimport TYPE_STRING
-from tenure._store.state.eviction cimport has_to_evict, make_room, take_reads
-from tenure._store.state.level cimport level_follow, level_load, level_record
-from tenure._store.state.memory_settings cimport SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, drop_outdated_changes
-from tenure._store.state.old_answers cimport sweep_answers
-from tenure._store.state.store cimport (
-    APPLIED, Listener, date_of, store_apply, store_apply_together, store_atomic_write, store_digest, store_entry,
-    store_entry_bytes, store_follow, store_follow_date, store_follow_settings, store_lead, store_listen, store_listen_no_more,
-    store_logged, store_new, store_refused, store_release, store_replaced, store_retain, store_set_clock, store_tidy,
-    store_time_ms, store_withdraw,
+from tenure._store.views.compiled cimport (
+    Journal, View, journal_add, journal_announce, journal_new, journal_release, journal_restart, journal_retain, key_of,
+    local_view, received_entry, received_publish, string_of, view_check, view_get, view_get_many, view_root, view_ttl_ms,
 )
-from tenure._store.state.uses cimport uses_read
-from tenure._store.tree.node cimport BY_KEY, OWN_DATABASE, Item, Key, Root, item_key
-from tenure._store.tree.tree cimport Cursor, cursor_first, cursor_item, cursor_next, tree_count
-from tenure._store.tree.versions cimport Shared, versions_pin, versions_unpin
-from tenure._store.views.journal cimport (
-    Journal, journal_add, journal_announce, journal_new, journal_release, journal_restart, journal_retain,
-)
-from tenure._store.views.reading cimport (
-    View, key_of, local_view, string_of, view_check, view_get, view_get_many, view_root, view_ttl_ms,
-)
-from tenure._store.views.received cimport received_entry, received_publish
+from tenure._store.views.compiled import Snapshot
 
-from tenure._store.views.held_state import Snapshot
 from tenure.errors import InvalidArgument
 
 cdef enum:

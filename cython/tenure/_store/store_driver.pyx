@@ -6,29 +6,22 @@ A leader *evaluates* writes against the *head*, its newest and possibly uncommit
 """
 
 cimport cython
-from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
-
 from cpython.bytes cimport PyBytes_FromStringAndSize
+from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.evaluation cimport MAX_TOGETHER, Committed
-from tenure._store.machine cimport KeyValueMachine
-from tenure._store.state.chunks cimport Chunks, Loading, chunks_of, loading_into
-from tenure._store.state.dump cimport load_adopt
-from tenure._store.state.effects cimport (
-    copy_key, drop_element, drop_key, effects_check, end_of, flush_database, move_date, move_key, put_element, put_message,
-    put_string, set_end, splice_string, swap_databases,
+from tenure._store.state.compiled cimport (
+    TYPE_STRING, Chunks, Element, Loading, Store, Walk, chunks_of, copy_key, drop_element, drop_key, effects_check, end_of,
+    flush_database, load_adopt, loading_into, move_date, move_key, put_element, put_message, put_string, set_end,
+    splice_string, store_apply, store_apply_together, store_atomic_write, store_changed, store_digest, store_entry,
+    store_follow, store_key, store_lead, store_logged, store_new, store_refused, store_release, store_retain, store_tidy,
+    store_undo, swap_databases, value_bytes, walk_element, walk_first, walk_next,
 )
-from tenure._store.state.elements cimport TYPE_STRING, Element, Walk, value_bytes, walk_element, walk_first, walk_next
-from tenure._store.state.store cimport (
-    Store, store_apply, store_apply_together, store_atomic_write, store_changed, store_digest, store_entry, store_follow,
-    store_key, store_lead, store_logged, store_new, store_refused, store_release, store_retain, store_tidy, store_undo,
+from tenure._store.tree.compiled cimport (
+    BY_KEY, DATABASES, Cursor, Item, Key, Root, Savepoint, cursor_first, cursor_item, cursor_next, item_key, versions_pin,
+    versions_unpin,
 )
-from tenure._store.tree.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
-from tenure._store.tree.tree cimport Cursor, cursor_first, cursor_item, cursor_next
-from tenure._store.tree.versions cimport Savepoint, versions_pin, versions_unpin
-
-from tenure._store.host_driver import HostDriver  # no-cython-lint: callers import `HostDriver` from this module
 
 
 class StoreFull(Exception):

@@ -1,27 +1,25 @@
-"""Optimistic transactions: a client's reads from a committed state and its writes, validated on the leader.
-
-    request    language u8 = 2, then numbers and strings (tree/codec.pxd):
-               database, version of the state that was read,
-               how many keys were read, each: key, whether it was there (0, 1)
-               how many ranges, each: first key, 0 (no upper bound) or 1 and the end key, number of live keys
-               how many writes, each: key, action (0 = delete, 1 = set to the value that follows),
-                                      and after a value its TTL in milliseconds (0 = none)
-    answer     TransactionAnswer u8, then a number. ANSWER_DONE: the version that the transaction made, or 0.
-               ANSWER_CHANGED: the position of the first changed read, counted from 0, keys before ranges
-
-The writes are all made if nothing that was read has changed since; otherwise none is made. A *version* counts the store's
-atomic writes, and a committed version names the same state on all members for ever. A key has changed if a later version
-wrote it, so a request need not repeat the values that it has read. A swap of the database changes all its keys
-(state/swaps.pxd).
-
-A key that expires counts as changed, but its later removal does not. Clients that run earlier releases include expired keys
-in a range's count. That count is never too low, so it can only cause a needless conflict.
-"""
+# Optimistic transactions: a client's reads from a committed state and its writes, validated on the leader.
+#
+#     request    language u8 = 2, then numbers and strings (tree/codec.pxd):
+#                database, version of the state that was read,
+#                how many keys were read, each: key, whether it was there (0, 1)
+#                how many ranges, each: first key, 0 (no upper bound) or 1 and the end key, number of live keys
+#                how many writes, each: key, action (0 = delete, 1 = set to the value that follows),
+#                                       and after a value its TTL in milliseconds (0 = none)
+#     answer     TransactionAnswer u8, then a number. ANSWER_DONE: the version that the transaction made, or 0.
+#                ANSWER_CHANGED: the position of the first changed read, counted from 0, keys before ranges
+#
+# The writes are all made if nothing that was read has changed since; otherwise none is made. A *version* counts the store's
+# atomic writes, and a committed version names the same state on all members for ever. A key has changed if a later version
+# wrote it, so a request need not repeat the values that it has read. A swap of the database changes all its keys
+# (state/swaps.pxd).
+#
+# A key that expires counts as changed, but its later removal does not. Clients that run earlier releases include expired keys
+# in a range's count. That count is never too low, so it can only cause a needless conflict.
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from tenure._store.tree.codec cimport Reader
-from tenure._store.tree.node cimport Root
+from tenure._store.tree.compiled cimport Reader, Root
 
 cdef enum TransactionAnswer:
     ANSWER_DONE = 0

@@ -9,20 +9,16 @@ from libc.string cimport memset
 
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE
 from tenure._core.vec cimport Vec
-from tenure._store.machine cimport LANGUAGE_TRANSACTION, Language, add_language
-from tenure._store.state.effects cimport NEVER, drop_key, key_find, put_string
-from tenure._store.state.elements cimport value_bytes
-from tenure._store.state.expired_keys cimport expired_count, is_expired, live_between
-from tenure._store.state.keyspace_events cimport NOTIFY_STRING, put_change_events
-from tenure._store.state.store cimport (
-    Store, store_atomic_write, store_changed, store_confirm_expiries, store_is_full, store_key, store_undo,
+from tenure._store.state.compiled cimport (
+    NEVER, NOTIFY_STRING, Store, drop_key, expired_count, is_expired, key_find, live_between, put_change_events, put_string,
+    store_atomic_write, store_changed, store_confirm_expiries, store_is_full, store_key, store_undo, swap_version,
+    value_bytes,
 )
-from tenure._store.state.swaps cimport swap_version
-from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
-from tenure._store.tree.node cimport BY_KEY, DATABASES, FORM_BLOB, Item, Key, item_bytes, item_key
-from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, key_compare
-from tenure._store.tree.versions cimport Savepoint
-from tenure._store.views.reading cimport EXPIRY_PASSED, key_of, expiry_state_of
+from tenure._store.tree.compiled cimport (
+    BY_KEY, DATABASES, FORM_BLOB, NUMBER_BYTES, Cursor, Item, Key, Reader, Savepoint, cursor_item, cursor_next, cursor_seek,
+    item_bytes, item_key, key_compare, number_bytes, put_bytes, put_number, take_bytes, take_number,
+)
+from tenure._store.views.compiled cimport EXPIRY_PASSED, expiry_state_of, key_of
 
 cdef enum:
     LONGEST_TTL_MS = 0x10000000000000
@@ -233,7 +229,8 @@ cdef bytes packed(list fields):
     return request
 
 
-def encode_transaction(uint32_t database, uint64_t version, dict keys not None, list ranges not None, dict writes not None) -> bytes:
+def encode_transaction(
+        uint32_t database, uint64_t version, dict keys not None, list ranges not None, dict writes not None) -> bytes:
     """Encode a transaction as a request.
 
     Args:
@@ -271,8 +268,3 @@ def decode_transaction_answer(bytes answer not None) -> tuple[int, int]:
     if r.bad or r.at != r.end:
         raise ValueError("not the answer to a transaction")
     return said, version
-
-
-# The names under which Python imports these.
-encode = encode_transaction
-decode = decode_transaction_answer

@@ -2,14 +2,13 @@
 
 from libc.stdint cimport int32_t, uint64_t
 
-from tenure._store.machine cimport KeyValueMachine
-from tenure._store.state.eviction cimport evictable_bytes
-from tenure._store.state.memory_settings cimport SETTING_LIMIT, Eviction, MemorySettings, eviction_of, memory_settings_in
+from tenure._store.state.compiled cimport (
+    SETTING_LIMIT, Eviction, MemorySettings, Store, evictable_bytes, eviction_of, kept_states_limit, memory_settings_in,
+    reachable_limit,
+)
 from tenure._store.state.state_size cimport state_bytes
-from tenure._store.state.store cimport Store, kept_states_limit, reachable_limit
-from tenure._store.tree.node cimport Root
-from tenure._store.tree.versions cimport versions_pin, versions_unpin
-from tenure._store.views.reading cimport View, is_ours
+from tenure._store.tree.compiled cimport Root, versions_pin, versions_unpin
+from tenure._store.views.compiled cimport View, is_ours
 
 
 cdef extern from * nogil:

@@ -35,5 +35,3 @@ class Lease:
     @property
     def remaining_ns(self) -> int:
         """Nanoseconds for which the lease still holds; 0 when it does not."""
-
-def _set_clock_source(clock_id: int) -> None: ...

@@ -24,7 +24,7 @@ from tests.harness.processes import Process
 from tests.harness.waiting import HANG_S
 from tests.integration.services.runs import run_here
 
-import tenure._redis.commands.every
+import tenure._redis.commands.compiled
 import tenure._redis.connections.local.session
 from tenure import errors
 from tenure._observation.families import text_of

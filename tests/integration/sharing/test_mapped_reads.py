@@ -108,7 +108,7 @@ def test_an_idle_process_lets_go_of_a_dead_holders_memory(holder, worker):
     wait_until(lambda: former not in (idle.do(MAPPED_STORES) or {former}))
 
 
-@pytest.mark.parametrize("differs", ["_store.views.attached.LAYOUT", "_shared.attachment.__version__"])
+@pytest.mark.parametrize("differs", ["_store.views.compiled.LAYOUT", "_shared.attachment.__version__"])
 def test_a10_another_build_uses_the_socket_and_says_so_once(holder, directory, monkeypatch, caplog, differs):
     monkeypatch.setattr(f"tenure.{differs}", 0)
     with tenure.open(directory, shared=True) as store:

@@ -45,7 +45,7 @@ def attached(folder, *, mapped=True):
         holder.do(HOLD)
         with contextlib.ExitStack() as stack:
             if not mapped:
-                stack.enter_context(mock.patch("tenure._store.views.attached.LAYOUT", 0))
+                stack.enter_context(mock.patch("tenure._store.views.compiled.LAYOUT", 0))
             store = stack.enter_context(tenure.open(folder, shared=True, config=STABLE))
             assert store.holder_pid == holder.pid
             assert store._backend.attachment(None).mapped == mapped

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from tests.harness.waiting import collect_garbage
 
-from tenure._core import clock, fence
+from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex
 from tenure._core.fence import Fence
 from tenure._core.lease import Lease
@@ -58,10 +58,10 @@ def test_after_its_end_it_refuses() -> None:
 def test_h08_without_a_clock_it_refuses(held: tuple[Lease, AppliedIndex, Fence]) -> None:
     _, _, checked = held
     try:
-        fence._set_clock_source(9999)
+        clock._set_source(9999)
         assert checked.try_lease_read() is None
     finally:
-        fence._set_clock_source(clock.CLOCK_ID)
+        clock._set_source(clock.CLOCK_ID)
     assert checked.try_lease_read() == 41
 
 

@@ -9,13 +9,13 @@ C_FUNCTIONS = ["try_lease_read", "try_get", "applied_index", "lease_remaining_ns
 
 
 def test_the_fence_builds_an_integer_and_nothing_else() -> None:
-    body = function_body(generated_file("tenure._core.fence"), "try_lease_read")
+    body = function_body(generated_file("tenure._core.fence"), "Fence.try_lease_read")
     assert "tenure::fence(" in body
     assert python_calls(hot_part(body)) == {"__Pyx_PyLong_From_int64_t"}
 
 
 def test_lease_valid_makes_no_call_into_python() -> None:
-    body = function_body(generated_file("tenure._core.lease"), "valid")
+    body = function_body(generated_file("tenure._core.lease"), "Lease.valid")
     assert "tenure::lease_valid(" in body
     assert python_calls(hot_part(body)) <= {"__Pyx_PyBool_FromLong"}
 
@@ -27,7 +27,7 @@ def test_lease_valid_makes_no_call_into_python() -> None:
         ("queue", ["queue_push", "queue_pop_batch", "queue_close", "queue_drained"]),
         ("wakeup", ["wakeup_notify", "wakeup_wait", "loop_wakeup_notify", "loop_wakeup_arm", "loop_wakeup_drain"]),
         ("read_source", C_FUNCTIONS),
-        ("capsule", [f"fence_{name}" for name in C_FUNCTIONS]),
+        ("capsule", [f"api_{name}" for name in C_FUNCTIONS]),
     ],
 )
 def test_functions_below_the_edge_make_no_call_into_python(module: str, names: list[str]) -> None:
@@ -37,7 +37,7 @@ def test_functions_below_the_edge_make_no_call_into_python(module: str, names: l
 
 
 def test_the_check_sees_a_call_where_there_is_one() -> None:
-    body = function_body(generated_file("tenure._core.applied_index"), "wait")
+    body = function_body(generated_file("tenure._core.applied_index"), "AppliedIndex.wait")
     assert "PyErr_CheckSignals" in python_calls(body)
 
 

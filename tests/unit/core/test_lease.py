@@ -14,7 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from tenure._core import clock, lease
+from tenure._core import clock
 from tenure._core.lease import Lease
 
 from .lease_model import spec
@@ -79,6 +79,7 @@ def test_h20_an_extension_of_an_older_generation_fails() -> None:
     assert held.extend(2 * UNIT, held.generation), "a smaller end may follow an invalidation"
 
 
+@pytest.mark.system
 def test_the_generation_wraps_and_skips_the_closed_one() -> None:
     held = Lease()
     for _ in range(LAST_GENERATION - 1):
@@ -123,11 +124,11 @@ def test_h08_without_a_clock_there_is_no_lease() -> None:
     held = Lease()
     held.extend(clock.now_ns() + 10**12, 1)
     try:
-        lease._set_clock_source(NO_SUCH_CLOCK)
+        clock._set_source(NO_SUCH_CLOCK)
         assert not held.valid()
         assert held.remaining_ns == 0
     finally:
-        lease._set_clock_source(clock.CLOCK_ID)
+        clock._set_source(clock.CLOCK_ID)
     assert held.valid()
 
 
@@ -191,6 +192,7 @@ def test_h31_a_forked_child_finds_every_lease_closed() -> None:
     assert all(held.valid() for held in leases)
 
 
+@pytest.mark.system
 def test_h31_forking_while_threads_make_and_drop_leases_does_not_hang() -> None:
     program = """
         import os, threading

@@ -338,8 +338,8 @@ sys.meta_path.insert(0, types.SimpleNamespace(find_spec=find_spec))
 
 COMPILED_IN = "sys.modules['_ssl'] = types.SimpleNamespace()"
 HIDDEN = "sys.modules['_ssl'] = types.SimpleNamespace(__file__=_struct.__file__)"
-NOWHERE = "openssl.SYSTEM_LIBRARIES = ('libnowhere.so',)"
-ANOTHER = "openssl.NAMES = openssl.NAMES[:-1] + ('SSL_of_another_kind',)"
+NOWHERE = "compiled.SYSTEM_LIBRARIES = ('libnowhere.so',)"
+ANOTHER = "compiled.NAMES = compiled.NAMES[:-1] + ('SSL_of_another_kind',)"
 
 
 @pytest.mark.parametrize(
@@ -359,7 +359,7 @@ def test_openssl_is_found_or_the_error_says_what_to_install(tricks: list[str], s
         [
             "import sys, types, _struct",
             "from tenure import errors",
-            "from tenure._net import openssl, tls",
+            "from tenure._net import compiled, tls",
             *tricks,
             "try:",
             "    tls.secret_context([(bytes(16), bytes(32))])",

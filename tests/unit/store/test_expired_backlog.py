@@ -139,6 +139,7 @@ HSETEX h FNX PX 40 FIELDS 2 @ 5 @ 6; HSETEX h FXX FIELDS 1 @ 7; COPY h g REPLACE
 """
 
 
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("names", [3, 40, 1000])
 def test_replies_are_those_of_a_store_that_removes_expired_fields_at_once(names):
     rng, eager, lazy = random.Random(names), Leader(), RedisDriver()
@@ -181,7 +182,8 @@ def test_a_key_that_was_read_conflicts_beside_expired_ones(leader, read, change)
 
 def test_watch_notices_a_field_that_expires_and_is_not_removed(leader):
     def is_executed(watched):
-        return decode(leader.request(b"\x01\x83\x01\x00" + watched)) == []  # _redis/request.pxd has these bytes
+        # _redis/commands/request.pxd has these bytes
+        return decode(leader.request(b"\x01\x83\x01\x00" + watched)) == []
 
     watched = leader.request(b"\x01\x40\x00\x01\x01h")
     leader.now_ms += 989

@@ -22,7 +22,7 @@ from tests.harness.generated_cpp import function_body, generated_file, python_ca
             "_store.tree.versions",
             ["versions_pin", "versions_unpin", "versions_commit", "versions_forget", "versions_tidy"],
         ),
-        ("_store.reads.native_reads", ["get", "copy_value", "is_recent", "member_is_alive"]),
+        ("_store.reads.native_reads", ["get_from_member", "copy_value", "is_recent", "member_is_alive"]),
         ("_store.state.dump", ["dump_read", "load_feed", "load_adopt"]),
         ("_store.machine", ["evaluate_in", "machine_woken"]),
         ("_store.state.collector", ["collect_expired", "collect_keyspace", "remove_fields"]),

@@ -10,18 +10,14 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memset
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
+from tenure._core.compiled cimport NativeMachine
 from tenure._core.evaluation cimport HEARD_ALL
-from tenure._core.state_machine cimport NativeMachine
 from tenure._core.vec cimport Vec
-from tenure._dev.forwarding.evaluator cimport (
-    Evaluator, evaluator_end, evaluator_free, evaluator_new, evaluator_step, evaluator_tick,
-)
-from tenure._dev.forwarding.forwarder cimport (
-    Forwarder, forwarder_answer, forwarder_answers_lost, forwarder_applied, forwarder_commands_lost, forwarder_free,
-    forwarder_new, forwarder_step, forwarder_submit, forwarder_submit_in_lane, forwarder_tick,
-)
-from tenure._dev.forwarding.peer_requests cimport (
-    PeerRequests, peer_requests_cancel, peer_requests_data, peer_requests_free, peer_requests_new, peer_requests_tick,
+from tenure._dev.forwarding.compiled cimport (
+    Evaluator, Forwarder, PeerRequests, evaluator_end, evaluator_free, evaluator_new, evaluator_step, evaluator_tick,
+    forwarder_answer, forwarder_answers_lost, forwarder_applied, forwarder_commands_lost, forwarder_free, forwarder_new,
+    forwarder_step, forwarder_submit, forwarder_submit_in_lane, forwarder_tick, peer_requests_cancel, peer_requests_data,
+    peer_requests_free, peer_requests_new, peer_requests_tick,
 )
 from tenure._dev.forwarding.stage cimport (
     MAX_MEMBER_ID, OUTCOME_CLOSED, OUTCOME_LOST, OUTCOME_OK, OUTCOME_UNKNOWN, Member, Proposal, StagedRaft, Transport,
@@ -29,20 +25,15 @@ from tenure._dev.forwarding.stage cimport (
 )
 from tenure._host.requests.forward_frames cimport DATA_ANSWER
 from tenure._host.requests.repetition cimport AWAIT_APPLY, NUMBERED, REPEATABLE
+from tenure._host.state.compiled cimport PHASE_GIVEN_UP, Caller, Completion, caller_answer, caller_gave_up
 from tenure._host.state.gauges cimport MemberGauges
-from tenure._host.state.waiter cimport PHASE_GIVEN_UP, Caller, Completion, caller_answer, caller_gave_up
 from tenure._raft.types cimport ERR_NOT_LEADER, FOLLOWER, LEADER, NO_MEMBER
-from tenure._redis.blocked cimport asks_to_wait
-from tenure._redis.call cimport Call
-from tenure._redis.commands.stream_reading cimport FixedIds, fix_stream_ids
-from tenure._redis.repetition cimport repetition_envelope, repetition_flags
-from tenure._redis.request cimport request_new
-from tenure._redis.table cimport command_of
-from tenure._store.state.store cimport Store
-from tenure._store.tree.node cimport Key
-from tenure._store.tree.versions cimport versions_pin, versions_unpin
+from tenure._redis.commands.compiled cimport FixedIds, fix_stream_ids, repetition_envelope, repetition_flags, request_new
+from tenure._redis.compiled cimport Call, asks_to_wait, command_of
+from tenure._store.state.compiled cimport Store
+from tenure._store.tree.compiled cimport Key, versions_pin, versions_unpin
 
-import tenure._redis.commands.every  # no-cython-lint: every command is in the table then
+import tenure._redis.commands.compiled  # no-cython-lint: every command is in the table then
 
 cdef enum:
     MAX_ARGUMENTS = 16

@@ -1,16 +1,16 @@
 """What the forwarder, the peers' requests and the evaluator see of their host, played by a test.
 
-These three modules are compiled once more in this package, with this module in the place of the member, the Raft core, the
+`_host/requests` is compiled once more in this package, with this module in the place of the member, the Raft core, the
 transport and the clocks (setup.py). So the names here are theirs. All hosts of a process share one clock and one thread.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
-from tenure._core.state_machine cimport StateMachine
+from tenure._core.compiled cimport StateMachine
 from tenure._core.vec cimport Vec
+from tenure._host.state.compiled cimport Caller
 from tenure._host.state.gauges cimport MemberGauges
-from tenure._host.state.waiter cimport Caller
 from tenure._raft.state cimport Raft
 
 cdef enum Outcome:

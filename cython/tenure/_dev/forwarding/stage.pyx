@@ -3,7 +3,7 @@
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport blob_begin, blob_finish, blob_release
-from tenure._host.state.waiter cimport caller_answer
+from tenure._host.state.compiled cimport caller_answer
 from tenure._raft.types cimport ERR_MEMORY, ERR_NOT_LEADER, ERR_TOO_LARGE, ERR_TRANSFER, LEADER, NO_MEMBER, OK
 
 cdef int64_t time_ns = 0

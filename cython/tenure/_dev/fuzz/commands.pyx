@@ -9,6 +9,8 @@ The input is a `Header`, and then requests as a client sends them, with these ab
     + MS [COLLECT]  as a request: time passes, and the leader may remove what has expired
 
 `accepted` counts the commands whose reply is no error.
+
+Pure; any thread.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
@@ -16,23 +18,19 @@ from libc.stdlib cimport free
 from libc.string cimport memcmp, memcpy, memset, strcmp, strstr
 
 from tenure._core.vec cimport Vec
-from tenure._dev.fuzz.kit cimport exact_copy, next_random
-from tenure._dev.fuzz.sizes cimport MAX_EXPANDED_BYTES, append_padded, count_of, length_of
-from tenure._dev.fuzz.state cimport Pair, collect, commit, state_bytes, through_a_dump
-from tenure._net.resp cimport (
+from tenure._net.compiled cimport (
     RESP_REQUEST, RespLimits, RespParser, resp_format, resp_integer, resp_next, resp_parse, resp_release,
 )
-from tenure._redis.call cimport FLAG_MAY_READ, FLAG_READ, GROUP_SCRIPTING, MAX_REPLY, Call, is_word, parse_integer
-from tenure._redis.encodings.rdb cimport checksum
-from tenure._redis.execute cimport check_request, execute_atomic_write, execute_read
-from tenure._redis.scripting.lua_sandbox cimport close_spare_interpreters
-from tenure._store.state.changes cimport EFFECT_KINDS
-from tenure._store.state.eviction cimport make_room
-from tenure._store.state.store cimport store_lead, store_new, store_release
-from tenure._store.tree.node cimport Key, Root
-from tenure._store.tree.versions cimport versions_pin, versions_unpin
+from tenure._redis.compiled cimport (
+    FLAG_MAY_READ, FLAG_READ, GROUP_SCRIPTING, MAX_REPLY, Call, check_request, execute_atomic_write, execute_read, is_word,
+    parse_integer,
+)
+from tenure._redis.encodings.compiled cimport checksum
+from tenure._redis.scripting.compiled cimport close_spare_interpreters
+from tenure._store.state.compiled cimport EFFECT_KINDS, make_room, store_lead, store_new, store_release
+from tenure._store.tree.compiled cimport Key, Root, versions_pin, versions_unpin
 
-import tenure._redis.commands.every  # no-cython-lint: it fills the table of commands
+import tenure._redis.commands.compiled  # no-cython-lint: it fills the table of commands
 
 cdef enum:
     NAME_CLASSES = 8            # letters that are this far apart have the same length
@@ -66,6 +64,7 @@ cdef struct Run:
 
 
 cdef size_t vary_header(char* data, size_t size, size_t limit, uint32_t seed) noexcept nogil:
+    """A `Resealer` that sometimes changes the input's header, which blind mutations rarely hit."""
     cdef size_t at
     while size >= sizeof(Header) and next_random(&seed) % 8 == 0:
         at = next_random(&seed) % sizeof(Header)

@@ -9,6 +9,8 @@ has not failed:
     applied <= applying <= committed <= last;  stable <= persisting <= last;  term and commit never fall
     a vote is not changed within its term; entries and commits are handed out without a gap; only a leader has a lease
     every message that leaves decodes to what was encoded
+
+Pure; any thread.
 """
 
 from libc.stdint cimport INT64_MAX, INT64_MIN, UINT64_MAX, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
@@ -16,18 +18,14 @@ from libc.stdlib cimport calloc, free, malloc
 from libc.string cimport memcmp, memset
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
-from tenure._core.lease cimport LeaseWord, lease_expiry_ns, lease_new, lease_release
+from tenure._core.compiled cimport LeaseWord, lease_expiry_ns, lease_new, lease_release
 from tenure._core.vec cimport Vec
-from tenure._dev.fuzz.kit cimport Cursor, left, take8, take16
-from tenure._net.handshake cimport PROTOCOL_VERSION_MAX
-from tenure._net.message_codec cimport CODEC_OK, message_bytes, message_decode, message_encode
-from tenure._raft.holding cimport raft_add_grant_word, raft_want_grants
-from tenure._raft.membership_status cimport founders_digest
-from tenure._raft.raft cimport (
-    raft_appended, raft_applied, raft_apply_conf_change, raft_campaign, raft_compact, raft_default_config,
-    raft_forget_leader, raft_free,
-    raft_has_ready, raft_last_index, raft_new, raft_note_snapshot, raft_propose, raft_read_index, raft_ready,
-    raft_report_snapshot, raft_report_unreachable, raft_rest_ticks, raft_step, raft_step_down, raft_tick, raft_transfer,
+from tenure._net.compiled cimport CODEC_OK, PROTOCOL_VERSION_MAX, message_bytes, message_decode, message_encode
+from tenure._raft.compiled cimport (
+    founders_digest, raft_add_grant_word, raft_appended, raft_applied, raft_apply_conf_change, raft_campaign, raft_compact,
+    raft_default_config, raft_forget_leader, raft_free, raft_has_ready, raft_last_index, raft_new, raft_note_snapshot,
+    raft_propose, raft_read_index, raft_ready, raft_report_snapshot, raft_report_unreachable, raft_rest_ticks, raft_step,
+    raft_step_down, raft_tick, raft_transfer, raft_want_grants,
 )
 from tenure._raft.state cimport Raft, RaftConfig
 from tenure._raft.types cimport (

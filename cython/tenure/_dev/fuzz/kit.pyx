@@ -1,7 +1,7 @@
 """Implements the helpers that all fuzz targets share."""
 
 from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
-from libc.stdlib cimport malloc
+from libc.stdlib cimport calloc, malloc
 from libc.string cimport memcpy
 
 from tenure._core.crc32c cimport crc32c
@@ -33,13 +33,17 @@ cdef uint32_t take32(Cursor* cursor) noexcept nogil:
 
 
 cdef char* exact_copy(const char* data, size_t size) noexcept nogil:
-    cdef char* copy = <char*> malloc(size if size else 1)
+    """A copy in memory of exactly this size, so that a sanitizer sees a step beyond it. Null without memory, never for
+    size 0.
+    """
+    cdef char* copy = <char*> (malloc(size) if size else calloc(1, 1))
     if copy != NULL and size:
         memcpy(copy, data, size)
     return copy
 
 
 cdef uint64_t digest_bytes(uint64_t digest, const void* data, size_t size) noexcept nogil:
+    """Both halves of the result depend on every byte. For comparing states, not against malice."""
     cdef uint32_t low = <uint32_t> digest, high = <uint32_t> (digest >> 32)
     if size:
         low = crc32c(low, data, size)
@@ -53,6 +57,7 @@ cdef uint64_t digest_number(uint64_t digest, uint64_t number) noexcept nogil:
 
 
 cdef uint32_t next_random(uint32_t* state) noexcept nogil:
+    """A small generator of our own: the same numbers for the same seed everywhere."""
     cdef uint32_t value = state[0] if state[0] else 1
     value ^= value << 13
     value ^= value >> 17

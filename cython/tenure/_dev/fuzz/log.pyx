@@ -6,6 +6,8 @@
            hard states, entries, snapshots and flushes. A model remembers every state that a flush made durable. Without
            damage recovery finds the last one; when only the last write is torn, the last one or the one before; whatever
            else was done to the files, one of them, never a mixture, or it refuses as above.
+
+One at a time: the in-memory folder replaces the file seam of the whole process.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
@@ -15,19 +17,11 @@ from libc.string cimport memcpy, memmove, memset
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.crc32c cimport crc32c
 from tenure._core.vec cimport Vec
-from tenure._dev.fuzz.kit cimport DIGEST_START, Cursor, left, next_random, take8, take16, take32
-from tenure._dev.fuzz.memory_files cimport (
-    FILE_LIMIT_BYTES, MemoryFile, MemoryFolder, MemoryWrite, memory_begin, memory_copy, memory_count, memory_enter,
-    memory_leave, memory_nth, memory_put, memory_release,
-)
-from tenure._dev.fuzz.recovered cimport (
-    SEGMENT_BYTES, check_going_on, check_refusal, digest_group, digest_recovered, directory_in_memory,
-)
 from tenure._raft.types cimport Entry, HardState, Snapshot, entries_push, entries_release
-from tenure._storage.directory cimport Directory
-from tenure._storage.error cimport STORAGE_OK, StorageError
+from tenure._storage.compiled cimport (
+    STORAGE_OK, Directory, StorageError, Wal, wal_add, wal_add_snapshot, wal_close, wal_flush, wal_open,
+)
 from tenure._storage.format cimport BATCH_MAGIC, BatchHeader, SegmentHeader, batch_header_checksum, file_header_checksum
-from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_close, wal_flush, wal_open
 
 cdef enum:
     MAX_FILES = 8

@@ -1,9 +1,8 @@
-"""A folder in memory behind the file seam of `_storage`: fuzz targets fill it, damage it and see what was done to it.
-
-While a folder is entered, every file operation of this process goes there, so a target enters, runs and leaves on one thread
-while no host is open. A file keeps its place in `files` for good; one that was deleted has no name. Nothing is ever lost and
-nothing fails, except that a file beyond FILE_LIMIT_BYTES finds no space.
-"""
+# A folder in memory behind the file seam of `_storage`: fuzz targets fill it, damage it and see what was done to it.
+#
+# While a folder is entered, every file operation of this process goes there, so a target enters, runs and leaves on one thread
+# while no host is open. A file keeps its place in `files` for good; one that was deleted has no name. Nothing is ever lost and
+# nothing fails, except that a file beyond FILE_LIMIT_BYTES finds no space.
 
 from libc.stdint cimport int32_t, uint64_t
 
@@ -32,17 +31,3 @@ cdef struct MemoryFolder:
     uint64_t changes                # creations, writes, truncations, preallocations, renames, deletions
     MemoryWrite last
     bint failed                     # memory ran out
-
-cdef const char* memory_path() noexcept nogil       # of the folder
-cdef void memory_begin(MemoryFolder* folder) noexcept nogil
-cdef void memory_release(MemoryFolder* folder) noexcept nogil
-cdef void memory_enter(MemoryFolder* folder) noexcept nogil
-cdef void memory_leave() noexcept nogil
-# A file with these bytes and zeros behind them up to `size`; replaces one of the same name. Null without memory.
-cdef MemoryFile* memory_put(
-    MemoryFolder* folder, const char* name, const char* bytes, size_t count, size_t size) noexcept nogil
-cdef MemoryFile* memory_find(MemoryFolder* folder, const char* name) noexcept nogil
-# The named files of `source` into an empty folder. False without memory.
-cdef bint memory_copy(MemoryFolder* into, const MemoryFolder* source) noexcept nogil
-cdef size_t memory_count(const MemoryFolder* folder) noexcept nogil             # files with a name
-cdef MemoryFile* memory_nth(MemoryFolder* folder, size_t n) noexcept nogil      # of those

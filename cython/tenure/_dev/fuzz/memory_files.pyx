@@ -5,7 +5,7 @@ from libc.stdint cimport int32_t, uint64_t
 from libc.string cimport memcpy, memset, strcmp, strlen
 
 from tenure._core.vec cimport Vec
-from tenure._storage.file_seam cimport OPEN_CREATE, FileHooks, FileName, OpenHow, file_hooks_install
+from tenure._storage.compiled cimport OPEN_CREATE, FileHooks, FileName, OpenHow, file_hooks_install
 
 cdef enum:
     FIRST_DESCRIPTOR = 1000000      # far from any descriptor of the process
@@ -15,6 +15,7 @@ cdef MemoryFolder* entered = NULL
 
 
 cdef const char* memory_path() noexcept nogil:
+    """The folder's path."""
     return FOLDER
 
 
@@ -76,6 +77,7 @@ cdef MemoryFile* memory_find(MemoryFolder* folder, const char* name) noexcept no
 
 cdef MemoryFile* memory_put(
         MemoryFolder* folder, const char* name, const char* bytes, size_t count, size_t size) noexcept nogil:
+    """A file with these bytes and zeros behind them up to `size`; replaces one of the same name. Null without memory."""
     cdef MemoryFile added
     cdef MemoryFile* file = memory_find(folder, name)
     if file == NULL:
@@ -92,6 +94,7 @@ cdef MemoryFile* memory_put(
 
 
 cdef bint memory_copy(MemoryFolder* into, const MemoryFolder* source) noexcept nogil:
+    """Copies the named files of `source` into an empty folder. False without memory."""
     cdef size_t i
     cdef const MemoryFile* file
     for i in range(source.files.size):
@@ -102,6 +105,7 @@ cdef bint memory_copy(MemoryFolder* into, const MemoryFolder* source) noexcept n
 
 
 cdef size_t memory_count(const MemoryFolder* folder) noexcept nogil:
+    """Counts the files that have a name."""
     cdef size_t count = 0, i
     for i in range(folder.files.size):
         if folder.files.data[i].name[0] != 0:
@@ -110,6 +114,7 @@ cdef size_t memory_count(const MemoryFolder* folder) noexcept nogil:
 
 
 cdef MemoryFile* memory_nth(MemoryFolder* folder, size_t n) noexcept nogil:
+    """The `n`th of the files that have a name."""
     cdef size_t i
     for i in range(folder.files.size):
         if folder.files.data[i].name[0] != 0:

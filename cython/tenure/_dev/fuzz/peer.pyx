@@ -6,24 +6,20 @@
 `message`    one message. What decodes encodes to the same bytes again, and cost at most about twice its size in memory.
 `handshake`  two hosts' hellos and a refusal: each decodes to what it was, both sides judge versions alike, and of two processes
              with one identity at most one is let in.
+
+Pure; any thread.
 """
 
 from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp, memset
 
-from tenure._dev.fuzz.kit cimport Cursor, exact_copy, left, next_random, take8
-from tenure._net.frame cimport (
-    FRAME_BAD_CHECKSUM, FRAME_HEADER_BYTES, FRAME_HELLO, FRAME_INCOMPLETE, FRAME_MESSAGE, FRAME_REFUSED, FRAME_WELCOME,
-    FRAME_WHOLE, Frame, FrameResult, frame_parse, frame_seal,
-)
-from tenure._net.handshake cimport (
-    GROUPS_BYTES, HELLO_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, REFUSAL_CLUSTER, REFUSAL_CODES, REFUSAL_NONE,
-    REFUSAL_VERSION, REFUSED_BYTES, Hello, Incarnation, Refusal, Refused, hello_check, hello_decode, hello_encode,
-    incarnation_check, refused_decode, refused_encode,
-)
-from tenure._net.message_codec cimport (
-    CODEC_NO_MEMORY, CODEC_OK, CodecResult, message_bytes, message_decode, message_encode,
+from tenure._net.compiled cimport (
+    CODEC_NO_MEMORY, CODEC_OK, FRAME_BAD_CHECKSUM, FRAME_HEADER_BYTES, FRAME_HELLO, FRAME_INCOMPLETE, FRAME_MESSAGE,
+    FRAME_REFUSED, FRAME_WELCOME, FRAME_WHOLE, GROUPS_BYTES, HELLO_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN,
+    REFUSAL_CLUSTER, REFUSAL_CODES, REFUSAL_NONE, REFUSAL_VERSION, REFUSED_BYTES, CodecResult, Frame, FrameResult, Hello,
+    Incarnation, Refusal, Refused, frame_parse, frame_seal, hello_check, hello_decode, hello_encode, incarnation_check,
+    message_bytes, message_decode, message_encode, refused_decode, refused_encode,
 )
 from tenure._net.wire cimport wire_get32
 from tenure._raft.types cimport MAX_MEMBERS, Configuration, Message, entry_bytes, message_release

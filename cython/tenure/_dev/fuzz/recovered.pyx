@@ -3,21 +3,18 @@
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset, strlen, strncmp
 
-from tenure._dev.fuzz.kit cimport DIGEST_START, digest_bytes, digest_number
-from tenure._dev.fuzz.memory_files cimport MemoryFile, MemoryFolder, memory_find, memory_path
 from tenure._raft.types cimport Configuration, Entry, HardState, Snapshot, entry_bytes
-from tenure._storage.directory cimport Directory
-from tenure._storage.error cimport (
-    STORAGE_BAD_DIRECTORY, STORAGE_CORRUPT, STORAGE_FOREIGN, STORAGE_NEWER_FORMAT, STORAGE_OK, StorageError,
+from tenure._storage.compiled cimport (
+    STORAGE_BAD_DIRECTORY, STORAGE_CORRUPT, STORAGE_FOREIGN, STORAGE_NEWER_FORMAT, STORAGE_OK, Directory, GroupLog,
+    RecoveredGroup, StorageError, Wal, groups_find, wal_add, wal_close, wal_flush, wal_open, wal_recovered,
 )
-from tenure._storage.group_logs cimport GroupLog, groups_find
-from tenure._storage.wal cimport RecoveredGroup, Wal, wal_add, wal_close, wal_flush, wal_open, wal_recovered
 
 cdef enum:
     HOST_ID = 7
 
 
 cdef void directory_in_memory(Directory* directory, bint has_log) noexcept nogil:
+    """A directory in memory, of the host and cluster that `tests/fuzz` writes its logs for."""
     cdef int i
     memset(directory, 0, sizeof(Directory))
     memcpy(directory.path, memory_path(), strlen(memory_path()) + 1)
@@ -78,6 +75,7 @@ cdef uint64_t digest_group(
 
 
 cdef uint64_t digest_recovered(Wal* wal) noexcept nogil:
+    """Digests everything recovered; equal for equal groups. A group without anything counts as none."""
     cdef uint64_t digest = DIGEST_START
     cdef RecoveredGroup* found
     cdef size_t i
@@ -90,6 +88,7 @@ cdef uint64_t digest_recovered(Wal* wal) noexcept nogil:
 
 
 cdef const char* check_refusal(MemoryFolder* folder, uint64_t changes_before, const StorageError* error) noexcept nogil:
+    """A recovery that was refused has changed nothing, and its error says what and where."""
     cdef size_t length = strlen(memory_path())
     cdef MemoryFile* file
     if folder.failed:
@@ -155,6 +154,7 @@ cdef const char* check_appended(Wal* wal, uint32_t group, uint64_t index) noexce
 
 
 cdef const char* check_going_on(MemoryFolder* folder, Directory* directory, uint64_t digest) noexcept nogil:
+    """After a recovery that succeeded, a second one finds the same, and the log goes on from there."""
     cdef StorageError error
     cdef Wal* wal
     cdef const char* violation = NULL

@@ -3,6 +3,8 @@
 `resp`   the first byte says whether the client is known, how tight the limits are and how the rest of the input is cut into
          chunks. The same requests and the same end come out whatever the chunks; what is incomplete is not written to;
          what came out, sent again as arrays, comes out again; numbers mean the same to both parsers of numbers.
+
+Pure; any thread.
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
@@ -10,13 +12,12 @@ from libc.stdlib cimport free
 from libc.string cimport memcmp, memcpy, memset, strcmp
 
 from tenure._core.vec cimport Vec
-from tenure._dev.fuzz.kit cimport digest_bytes, digest_number, exact_copy, next_random
-from tenure._net.resp cimport (
+from tenure._net.compiled cimport (
     RESP_ERROR, RESP_MEMORY, RESP_MORE, RESP_REQUEST, RespArgument, RespLimits, RespParser, RespState, emit_array, emit_bulk,
     resp_format, resp_integer, resp_next, resp_parse, resp_release, resp_wanted,
 )
-from tenure._redis.call cimport encode_integer, parse_integer
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport encode_integer, parse_integer
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     BYTE_BY_BYTE = 512          # longer input is not fed byte by byte
@@ -54,7 +55,8 @@ cdef const char* check_number(const char* text, size_t size) noexcept nogil:
     return NULL
 
 
-cdef const char* check_parsed_request(RespParser* p, const char* data, size_t size, Outcome* outcome, Vec[char]* again) noexcept nogil:
+cdef const char* check_parsed_request(
+        RespParser* p, const char* data, size_t size, Outcome* outcome, Vec[char]* again) noexcept nogil:
     cdef size_t i, behind = 0
     cdef RespArgument* argument
     cdef const char* violation = NULL

@@ -3,6 +3,8 @@
 The input is the length of the first one, two bytes, the first one and the second one. What is malformed changes nothing; what
 is not encodes to the same bytes again, merges once, and both ways to the same book wherever the two say nothing different
 about one start and one index of the log; every address in it is one that can be split.
+
+Pure; any thread.
 """
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
@@ -10,8 +12,7 @@ from libc.stdlib cimport free
 from libc.string cimport memcmp, memset, strlen
 
 from tenure._core.vec cimport Vec
-from tenure._dev.fuzz.kit cimport Cursor, exact_copy, left, take16
-from tenure._host.state.roster cimport (
+from tenure._host.state.compiled cimport (
     ROSTER_ADDRESS_BYTES, ROSTER_CHANGED, ROSTER_FULL, ROSTER_MALFORMED, ROSTER_MEMBERS, ROSTER_SAME, Roster, RosterCode,
     RosterEntry, roster_encode, roster_find, roster_merge, roster_release, roster_split,
 )

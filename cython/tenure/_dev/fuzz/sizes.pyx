@@ -1,9 +1,10 @@
 """Expands the abbreviations of long strings and many elements."""
 
+from libc.stdint cimport uint8_t, uint32_t
 from libc.string cimport memcmp, memcpy, memset
 
-from tenure._dev.fuzz.kit cimport next_random
-from tenure._store.tree.codec cimport NUMBER_BYTES, put_number
+from tenure._core.vec cimport Vec
+from tenure._store.tree.compiled cimport NUMBER_BYTES, put_number
 
 cdef enum:
     LONG = 0xFA
@@ -27,6 +28,7 @@ cdef uint32_t count_of(uint8_t code) noexcept nogil:
 
 
 cdef bint append_padded(Vec[char]* out, const char* bytes, size_t size, size_t length) noexcept nogil:
+    """Appends the bytes, padded to at least `length`. False: the output would be too long."""
     length = max(length, size)
     cdef char* added = out.extend(length) if out.size + length <= MAX_EXPANDED_BYTES else NULL
     if added == NULL:
@@ -82,6 +84,7 @@ cdef bint expand(Vec[char]* out, const char* data, size_t size) noexcept nogil:
 
 
 cdef size_t stretch_string(char* data, size_t size, size_t limit, uint32_t seed) noexcept nogil:
+    """A `Resealer` that sometimes makes every occurrence of one string long."""
     cdef char chosen[128]
     cdef size_t at, length
     cdef char code = <char> next_random(&seed)

@@ -3,6 +3,8 @@
 Reading refuses it, says what and where and changes nothing; or hands out all of it. A copy that came in chunks is checked like
 the original. What was handed out, written again in the same chunks, is handed out again. And the bytes, taken for a state
 machine's dump, survive a file.
+
+One at a time: the in-memory folder replaces the file seam of the whole process.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -10,21 +12,14 @@ from libc.string cimport memcpy, memset, strlen, strncmp
 
 from tenure._core.crc32c cimport crc32c
 from tenure._core.vec cimport Vec
-from tenure._dev.fuzz.kit cimport DIGEST_START, digest_bytes, digest_number, next_random
-from tenure._dev.fuzz.memory_files cimport (
-    MemoryFile, MemoryFolder, memory_begin, memory_enter, memory_find, memory_leave, memory_path, memory_put, memory_release,
-)
-from tenure._dev.fuzz.recovered cimport digest_configuration, directory_in_memory
 from tenure._raft.types cimport Snapshot
-from tenure._storage.directory cimport Directory
-from tenure._storage.error cimport STORAGE_CORRUPT, STORAGE_FOREIGN, STORAGE_NEWER_FORMAT, STORAGE_OK, StorageError
-from tenure._storage.format cimport ChunkHeader, SnapshotFooter, SnapshotHeader, file_header_checksum
-from tenure._storage.snapshot_file cimport (
-    ReceivedName,
-    SnapshotName, SnapshotSink, SnapshotSource, snapshot_append, snapshot_append_raw, snapshot_check,
-    snapshot_create, snapshot_finish, snapshot_open, snapshot_publish, snapshot_read, snapshot_read_raw, snapshot_receive,
-    snapshot_sink_close, snapshot_source_close,
+from tenure._storage.compiled cimport (
+    STORAGE_CORRUPT, STORAGE_FOREIGN, STORAGE_NEWER_FORMAT, STORAGE_OK, Directory, ReceivedName, SnapshotName, SnapshotSink,
+    SnapshotSource, StorageError, snapshot_append, snapshot_append_raw, snapshot_check, snapshot_create, snapshot_finish,
+    snapshot_open, snapshot_publish, snapshot_read, snapshot_read_raw, snapshot_receive, snapshot_sink_close,
+    snapshot_source_close,
 )
+from tenure._storage.format cimport ChunkHeader, SnapshotFooter, SnapshotHeader, file_header_checksum
 
 cdef enum:
     GROUP = 3
@@ -178,7 +173,8 @@ cdef const char* check_rewriting(
     return NULL
 
 
-cdef const char* check_snapshot_payload(MemoryFolder* folder, Directory* directory, const char* data, size_t size) noexcept nogil:
+cdef const char* check_snapshot_payload(
+        MemoryFolder* folder, Directory* directory, const char* data, size_t size) noexcept nogil:
     """Treat the bytes as a state machine's dump."""
     cdef Snapshot snapshot
     cdef SnapshotName name

@@ -9,31 +9,21 @@
 Both have the abbreviations of `sizes.pxd`. At the end, the store leads and removes what has expired, and a follower must agree.
 """
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport free
 from libc.string cimport memset
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.evaluation cimport Committed, Evaluation
 from tenure._core.vec cimport Vec
-from tenure._dev.fuzz.kit cimport Cursor, exact_copy, left, next_random, take8, take16
-from tenure._dev.fuzz.sizes cimport MAX_EXPANDED_BYTES, expand
-from tenure._store.machine cimport KeyValueMachine
-from tenure._store.state.changes cimport (
-    EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_ELEMENT, EFFECT_KINDS, EFFECT_SPLICE, Change, take_change,
+from tenure._store.compiled cimport KeyValueMachine
+from tenure._store.state.compiled cimport (
+    APPLIED, APPLY_FULL, DUMP_END, DUMP_MORE, DUMP_NO_MEMORY, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_ELEMENT, EFFECT_KINDS,
+    EFFECT_SPLICE, ApplyCode, Change, Dump, Load, Store, dump_free, dump_new, dump_read, effects_check, load_adopt, load_end,
+    load_feed, load_free, load_new, state_digest, store_apply, store_apply_together, store_digest, store_entry, store_lead,
+    store_logged, store_new, store_release, take_change,
 )
-from tenure._store.state.dump cimport (
-    DUMP_END, DUMP_MORE, DUMP_NO_MEMORY, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end, load_feed, load_free,
-    load_new,
-)
-from tenure._store.state.effects cimport effects_check, state_digest
-from tenure._store.state.store cimport (
-    APPLIED, APPLY_FULL, ApplyCode, Store, store_apply, store_apply_together, store_digest, store_entry, store_lead,
-    store_logged, store_new, store_release,
-)
-from tenure._store.tree.codec cimport Reader, reader_of
-from tenure._store.tree.node cimport KEYSPACES
-from tenure._store.tree.versions cimport versions_tidy
+from tenure._store.tree.compiled cimport KEYSPACES, Reader, reader_of, versions_tidy
 
 cdef enum:
     DIGEST_BYTES = 8            # at the end of a dump
@@ -96,6 +86,7 @@ cdef const char* through_a_dump(Store* store, Store* into) noexcept nogil:
 
 
 cdef const char* commit(Pair* pair) noexcept nogil:
+    """Both stores apply what the leader has evaluated. Returns null, or the invariant that did not hold."""
     cdef bint failed
     cdef Blob* entry = store_entry(pair.leader, &failed)
     cdef const char* violation = NULL
@@ -118,6 +109,7 @@ cdef const char* commit(Pair* pair) noexcept nogil:
 
 
 cdef const char* collect(Pair* pair, int64_t now_ms) noexcept nogil:
+    """Like `commit`, after one round of removing what has expired."""
     evaluation.collect(pair.leader, now_ms)
     return commit(pair)
 

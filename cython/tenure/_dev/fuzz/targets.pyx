@@ -7,18 +7,6 @@ watched, which is in the fuzzing build.
 
 from libc.stdint cimport UINT32_MAX, uint64_t, uintptr_t
 
-
-from tenure._dev.fuzz.commands cimport fuzz_redis, vary_header
-from tenure._dev.fuzz.core cimport fuzz_core
-from tenure._dev.fuzz.kit cimport Cursor, Resealer, Target, take8
-from tenure._dev.fuzz.log cimport fuzz_history, fuzz_log, reseal_log
-from tenure._dev.fuzz.peer cimport fuzz_frame, fuzz_handshake, fuzz_message, reseal_frames
-from tenure._dev.fuzz.requests cimport fuzz_resp
-from tenure._dev.fuzz.roster cimport fuzz_roster
-from tenure._dev.fuzz.sizes cimport stretch_string
-from tenure._dev.fuzz.snapshot cimport fuzz_snapshot, reseal_snapshot
-from tenure._dev.fuzz.state cimport fuzz_entry, fuzz_dump
-
 from collections import namedtuple
 
 cdef enum:

@@ -7,26 +7,17 @@ the read began.
 
 from libc.stdint cimport UINT64_MAX, int64_t, uint64_t
 
-from tenure._dev.proof.decider cimport decider_heard
-from tenure._dev.proof.machine cimport machine_read
 from tenure._dev.proof.monitor cimport violate
-from tenure._dev.proof.operations cimport operation_answer
-from tenure._dev.proof.raft.leader_check cimport leader_check_read
+from tenure._dev.proof.raft.compiled cimport leader_check_read
 from tenure._dev.proof.raft.types cimport OK, Entry, ReadState
 from tenure._dev.proof.world cimport (
-    STATUS_FAIL,
-    STATUS_OK,
-    STATUS_UNKNOWN,
-    VIOLATION_CORE_FAILED,
-    VIOLATION_READ_INDEX,
-    Member,
-    Proposal,
-    WaitingRead,
+    STATUS_FAIL, STATUS_OK, STATUS_UNKNOWN, VIOLATION_CORE_FAILED, VIOLATION_READ_INDEX, Member, Proposal, WaitingRead,
     World,
 )
 
 
 cdef void answer_proposals(World* w, Member* m, const Entry* entry, int64_t result) noexcept nogil:
+    """Call when `entry` was applied."""
     cdef size_t answered = 0
     cdef Proposal* proposal
     while answered < m.proposals.size and m.proposals.data[answered].index <= entry.index:
@@ -42,6 +33,7 @@ cdef void answer_proposals(World* w, Member* m, const Entry* entry, int64_t resu
 
 
 cdef void answer_lost_proposals(World* w, Member* m, uint64_t up_to) noexcept nogil:
+    """Answers the pending proposals: their outcome is unknown."""
     cdef size_t answered = 0
     while answered < m.proposals.size and m.proposals.data[answered].index <= up_to:
         operation_answer(w, m, m.proposals.data[answered].operation, STATUS_UNKNOWN, 0)
@@ -90,7 +82,9 @@ cdef void answer_reads(World* w, Member* m) noexcept nogil:
 
 
 cdef void break_connections(World* w, Member* m) noexcept nogil:
-    """Break the clients' connections. Pending proposals get an unknown outcome, and pending reads fail."""
+    """Break the clients' connections, as the process is about to die. Pending proposals get an unknown outcome, and
+    pending reads fail.
+    """
     cdef size_t i
     answer_lost_proposals(w, m, UINT64_MAX)
     for i in range(m.reads.size):

@@ -8,49 +8,24 @@ A client may retry an unanswered write on any member, in the same session, until
 the outcome is unknown. A refusal applies only to one attempt. A write may be delayed on its way, so that it arrives after its
 retry, or after the client's next operations.
 
-All choices of a request are drawn at once, and recorded as a `ClientCall`. In a replay, each recorded call has a client of its own.
+All choices of a request are drawn at once, and recorded as a `ClientCall`. In a replay, each recorded call has a client of
+its own.
+
+Each client has at most one outstanding operation, and follows the last leader hint that it received.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
 from libc.string cimport memset
 
-from tenure._dev.proof.operations cimport operation_finish, operation_open
 from tenure._dev.proof.world cimport (
-    COUNT_RETRIES,
-    EV_CALL,
-    EV_REPLY,
-    EV_REQUEST,
-    EV_START,
-    EV_TIMEOUT,
-    OP_CAS,
-    OP_DEL,
-    OP_GET,
-    OP_INCR,
-    OP_SET,
-    STATUS_FAIL,
-    STATUS_OK,
-    STATUS_UNKNOWN,
-    STREAM_OPERATION,
-    VIA_LEASE,
-    VIA_LOG,
-    VIA_READ_INDEX,
-    ClientCall,
-    Client,
-    Event,
-    Register,
-    Row,
-    World,
-    absent,
-    count,
-    random_below,
-    random_between,
-    random_hit,
-    stream_of,
-    world_schedule,
+    COUNT_RETRIES, EV_CALL, EV_REPLY, EV_REQUEST, EV_START, EV_TIMEOUT, OP_CAS, OP_DEL, OP_GET, OP_INCR, OP_SET, STATUS_FAIL,
+    STATUS_OK, STATUS_UNKNOWN, STREAM_OPERATION, VIA_LEASE, VIA_LOG, VIA_READ_INDEX, Client, ClientCall, Event, Register,
+    Row, World, absent, count, random_below, random_between, random_hit, stream_of, world_schedule,
 )
 
 
 cdef void client_event(World* w, Event* event) noexcept nogil:
+    """Handles EV_START, EV_CALL, EV_REPLY and EV_TIMEOUT."""
     if event.kind == EV_START:
         start(w, event.member)
     elif event.kind == EV_CALL:
@@ -62,6 +37,7 @@ cdef void client_event(World* w, Event* event) noexcept nogil:
 
 
 cdef void clients_begin(World* w) noexcept nogil:
+    """Schedules the next call of every idle client. In a replay, schedules every recorded call."""
     cdef int32_t at
     if w.replaying:
         for at in range(<int32_t>w.calls.size):

@@ -1,44 +1,44 @@
-"""Runs the real store and evaluator in a simulated member, and turns client operations into store requests."""
+"""A simulated member that runs the real store and the real evaluator, instead of the registers.
+
+Each client write becomes one atomic write of several commands. The number from the history is written to a string, a hash and a
+sorted set, and is appended to a list, a set and a stream. A read fetches the string, the hash and the sorted set. The three
+must agree, because an atomic write is seen as a whole or not at all.
+"""
 
 from libc.stdint cimport UINT64_MAX, int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.stdlib cimport calloc, free, strtoll
 from libc.string cimport memset
 
-from tenure._core.blob cimport blob_new, blob_release
+from tenure._core.blob cimport Blob, blob_new, blob_release
+from tenure._core.compiled cimport MACHINE_END, MACHINE_OK, StateMachine
 from tenure._core.evaluation cimport HEARD_ALL
-from tenure._core.state_machine cimport MACHINE_END, MACHINE_OK, StateMachine
 from tenure._core.vec cimport Vec
 from tenure._dev.proof.evaluator cimport (
     Evaluator, evaluator_free, evaluator_new, evaluator_propose, evaluator_step, evaluator_tick,
 )
 from tenure._dev.proof.monitor cimport violate
-from tenure._dev.proof.operations cimport operation_answer
 from tenure._dev.proof.raft.guards cimport GUARD_FINAL, GUARD_ONCE, guard_on
-from tenure._dev.proof.raft.types cimport ENTRY_NORMAL, OK
+from tenure._dev.proof.raft.types cimport ENTRY_NORMAL, OK, Entry, ReadState
 from tenure._dev.proof.stage cimport (
     OUTCOME_OK, OUTCOME_UNKNOWN, Member as Stage, stage_answer, stage_forget, stage_heard, stage_set, stage_settle,
 )
 from tenure._dev.proof.wall_clocks cimport check_time
 from tenure._dev.proof.world cimport (
-    OP_DEL, OP_GET, OP_INCR, STATUS_FAIL, STATUS_OK, STATUS_UNKNOWN, VIOLATION_PARTIAL_WRITE, VIOLATION_STATE_MACHINE, Row,
-    absent, random_below,
+    OP_DEL, OP_GET, OP_INCR, STATUS_FAIL, STATUS_OK, STATUS_UNKNOWN, VIOLATION_PARTIAL_WRITE, VIOLATION_STATE_MACHINE,
+    Member, Row, World, absent, random_below,
 )
-from tenure._host.group.member cimport gauges_free, gauges_new
-from tenure._host.state.waiter cimport PHASE_TAKEN, Caller, Completion
-from tenure._net.resp cimport emit_raw
-from tenure._redis.call cimport Call
-from tenure._redis.execute cimport check_request, execute_read
-from tenure._redis.request cimport put_command_part, transaction_new
-from tenure._store.deduplication cimport dedup_new
-from tenure._store.machine cimport KeyValueMachine
-from tenure._store.state.store cimport Store
-from tenure._store.tree.node cimport Key, Root
-from tenure._store.tree.tree cimport tree_count
-from tenure._store.tree.versions cimport versions_pin, versions_unpin
-from tenure._store.views.journal cimport Journal, journal_release, journal_retain
+from tenure._host.state.compiled cimport PHASE_TAKEN, Caller, Completion
+from tenure._host.state.gauges cimport gauges_free, gauges_new
+from tenure._net.compiled cimport emit_raw
+from tenure._redis.commands.compiled cimport put_command_part, transaction_new
+from tenure._redis.compiled cimport Call, check_request, execute_read
+from tenure._store.compiled cimport KeyValueMachine, dedup_new
+from tenure._store.state.compiled cimport Store
+from tenure._store.tree.compiled cimport Key, Root, tree_count, versions_pin, versions_unpin
+from tenure._store.views.compiled cimport Journal, journal_release, journal_retain
 
-import tenure._redis.commands.every  # no-cython-lint: the import registers these requests with the store
+import tenure._redis.commands.compiled  # no-cython-lint: the import registers these requests with the store
 
 cdef enum:
     SLOW_STEP_NS = 300000           # the cost of a clock reading in a pass that ends early
@@ -78,6 +78,7 @@ cdef StateMachine new_machine(Journal** journal) noexcept:
 
 
 cdef bint decider_begin(World* w, Member* m) noexcept nogil:
+    """An empty store, for a process that starts. False without memory."""
     cdef Decider* d
     decider_end(w, m)               # frees the store of a process that failed to start
     d = <Decider*>calloc(1, sizeof(Decider))
@@ -101,6 +102,7 @@ cdef bint decider_begin(World* w, Member* m) noexcept nogil:
 
 
 cdef void decider_end(World* w, Member* m) noexcept nogil:
+    """Call before freeing the core of a process that ends. Its clients' open requests get unknown outcomes."""
     cdef Decider* d = of(m)
     if d == NULL:
         return
@@ -268,6 +270,7 @@ cdef void decider_propose(World* w, Member* m, int64_t operation, uint8_t attemp
 
 
 cdef void decider_ask(World* w, Member* m, Blob* request, const Caller* caller, int64_t now_ns) noexcept nogil:
+    """Submits a request from a caller other than the simulated clients, and takes ownership of it."""
     cdef Caller copy = caller[0]
     stage_set(&of(m).stage, 0)
     evaluator_propose(of(m).evaluator, &request, &copy, 1, now_ns)
@@ -278,12 +281,14 @@ cdef const Store* decider_store(const Member* m) noexcept nogil:
 
 
 cdef const Journal* decider_journal(const Member* m) noexcept nogil:
+    """The journal of the entries that `m` has applied."""
     return of(m).journal
 
 
 # -------------------------------------------------------------------------------------------------------------- applying
 
 cdef bint decider_apply(World* w, Member* m, const Entry* entry) noexcept nogil:
+    """False: the member fails."""
     cdef StateMachine* machine = &of(m).stage.machine
     cdef Blob* value = NULL
     cdef uint64_t hash
@@ -306,6 +311,7 @@ cdef bint decider_apply(World* w, Member* m, const Entry* entry) noexcept nogil:
 
 
 cdef void decider_pass(World* w, Member* m, int64_t now_ns) noexcept nogil:
+    """Call it after the core has learned of applied entries, and at the end of each pass."""
     cdef Decider* d = of(m)
     stage_set(&d.stage, 0)
     stage_answer(&d.stage)
@@ -322,6 +328,7 @@ cdef void decider_tick(World* w, Member* m, int64_t now_ns) noexcept nogil:
 
 
 cdef bint decider_heard(World* w, Member* m, const ReadState* state) noexcept nogil:
+    """False: the read belongs to another caller."""
     stage_set(&of(m).stage, 0)
     return stage_heard(&of(m).stage, state)
 
@@ -351,6 +358,7 @@ cdef bint say(Store* store, const Root* root, Vec[char]* reply, const char* word
 
 
 cdef int64_t decider_read(World* w, Member* m, int64_t key) noexcept nogil:
+    """Reads the number stored for a key in the committed state."""
     cdef Store* store = <Store*>of(m).stage.machine.self
     cdef int32_t slot
     cdef const Root* root = versions_pin(store.versions, &slot)
@@ -375,6 +383,7 @@ cdef int64_t decider_read(World* w, Member* m, int64_t key) noexcept nogil:
 
 
 cdef uint64_t decider_passing(const Member* m) noexcept nogil:
+    """Counts the member's keys that have a TTL. No TTL exceeds a minute."""
     cdef Store* store
     cdef const Root* root
     cdef int32_t slot

@@ -16,15 +16,7 @@ from tenure._dev.proof.monitor cimport violate
 from tenure._dev.proof.raft.guards cimport guard_on
 from tenure._dev.proof.raft.types cimport FOUNDERS_LOST_DISK, Entry, entries_push, entries_release, messages_release
 from tenure._dev.proof.world cimport (
-    COUNT_LOST_WRITES,
-    EV_SYNCED,
-    PLANTED_NO_MARK,
-    VIOLATION_LOG_ORDER,
-    DiskWrite,
-    Event,
-    Member,
-    World,
-    random_between,
+    COUNT_LOST_WRITES, EV_SYNCED, PLANTED_NO_MARK, VIOLATION_LOG_ORDER, DiskWrite, Event, Member, World, random_between,
     world_schedule,
 )
 
@@ -34,6 +26,7 @@ cdef uint64_t disk_last_index(const Member* m) noexcept nogil:
 
 
 cdef int64_t disk_delay(World* w, Member* m) noexcept nogil:
+    """How long a sync that begins now takes."""
     cdef int64_t wait = max(m.disk_stalled_until_ns - w.now_ns, 0)
     if w.now_ns < m.disk_slow_until_ns:
         return wait + random_between(&m.rng, w.profile.slow_sync_min_ns, w.profile.slow_sync_max_ns)
@@ -41,6 +34,7 @@ cdef int64_t disk_delay(World* w, Member* m) noexcept nogil:
 
 
 cdef void disk_write(World* w, Member* m, DiskWrite* write) noexcept nogil:
+    """Takes over the write's buffers."""
     write.queued_ns = w.now_ns
     if not m.writes.push(write[0]):
         w.no_memory = True
@@ -49,6 +43,7 @@ cdef void disk_write(World* w, Member* m, DiskWrite* write) noexcept nogil:
 
 
 cdef void disk_schedule(World* w, Member* m) noexcept nogil:
+    """Starts a sync if there is something to sync."""
     cdef Event* event
     if m.syncing or m.writes.size == 0:
         return
@@ -93,6 +88,7 @@ cdef void make_durable(World* w, Member* m, DiskWrite* write) noexcept nogil:
 
 
 cdef size_t disk_synced(World* w, Member* m, uint64_t number) noexcept nogil:
+    """How many of `writes` are durable now."""
     cdef size_t done = 0
     m.syncing = False
     while done < m.writes.size and m.writes.data[done].number <= number:
@@ -104,6 +100,7 @@ cdef size_t disk_synced(World* w, Member* m, uint64_t number) noexcept nogil:
 
 
 cdef size_t disk_crash(World* w, Member* m, uint64_t luck) noexcept nogil:
+    """How many of `writes` survive."""
     cdef size_t i, survive = 0
     if luck & 1:
         survive = <size_t>((luck >> 1) % (m.writes.size + 1))
@@ -115,6 +112,7 @@ cdef size_t disk_crash(World* w, Member* m, uint64_t luck) noexcept nogil:
 
 
 cdef void disk_wipe(Member* m) noexcept nogil:
+    """Erases everything; the process must be stopped."""
     drop_all(m)
     memset(&m.hard, 0, sizeof(m.hard))
     m.durable_offset = m.mark = 0
@@ -122,6 +120,7 @@ cdef void disk_wipe(Member* m) noexcept nogil:
 
 
 cdef bint disk_damage(Member* m, uint64_t entries) noexcept nogil:
+    """Drops the last entries; the process must be stopped. Returns whether a start would notice that by the mark."""
     cdef uint64_t first_kept = m.durable_offset + 1 if m.snapshot == NULL else m.snapshot.index
     m.damaged_index = disk_last_index(m)
     while entries and disk_last_index(m) > first_kept:
@@ -133,6 +132,7 @@ cdef bint disk_damage(Member* m, uint64_t entries) noexcept nogil:
 
 
 cdef bint disk_is_blank(const Member* m) noexcept nogil:
+    """Whether no vote and no entry is durable. For a voter, that means a lost disk."""
     return m.hard.founders <= FOUNDERS_LOST_DISK and disk_last_index(m) == 0
 
 
@@ -145,6 +145,7 @@ cdef void share(World* w, const Vec[Entry]* source, Vec[Entry]* into) noexcept n
 
 
 cdef void disk_copy(World* w, Member* m) noexcept nogil:
+    """Replaces an earlier copy."""
     m.copied_hard = m.hard
     m.copied_offset = m.durable_offset
     m.copied_snapshot = m.snapshot
@@ -152,6 +153,7 @@ cdef void disk_copy(World* w, Member* m) noexcept nogil:
 
 
 cdef void disk_put_back(World* w, Member* m) noexcept nogil:
+    """The process must be stopped."""
     m.hard = m.copied_hard
     m.durable_offset = m.copied_offset
     m.snapshot = m.copied_snapshot
@@ -160,6 +162,7 @@ cdef void disk_put_back(World* w, Member* m) noexcept nogil:
 
 
 cdef void disk_drop_log(Member* m, uint64_t index) noexcept nogil:
+    """Drops the entries up to and including `index`."""
     cdef size_t i, gone
     if index <= m.durable_offset:
         return
@@ -171,6 +174,7 @@ cdef void disk_drop_log(Member* m, uint64_t index) noexcept nogil:
 
 
 cdef void disk_forget_writes(Member* m) noexcept nogil:
+    """Call when the process is gone."""
     cdef size_t i
     for i in range(m.writes.size):
         entries_release(&m.writes.data[i].entries)

@@ -12,39 +12,12 @@ faults pause, including those of messages, until an operation succeeds. Liveness
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memset
 
-from tenure._dev.proof.membership_faults cimport changes_can_spare, changes_decide, changes_replace
-from tenure._dev.proof.disk cimport disk_last_index
-from tenure._dev.proof.harm cimport harm_do
 from tenure._dev.proof.raft.types cimport LEADER
 from tenure._dev.proof.world cimport (
-    EV_FAULT,
-    FAULT_CHANGE,
-    FAULT_CLOCK_FAILURE,
-    FAULT_CLOCK_JUMP,
-    FAULT_CLOCK_RATE,
-    FAULT_COPY,
-    FAULT_CRASH,
-    FAULT_DAMAGE,
-    FAULT_DISK_FAILURE,
-    FAULT_FORGET,
-    FAULT_KINDS,
-    FAULT_LATE_EXTENSION,
-    FAULT_PARTITION,
-    FAULT_PAUSE,
-    FAULT_PUT_BACK,
-    FAULT_REPLACE,
-    FAULT_SLOW_LINK,
-    FAULT_STEP_DOWN,
-    FAULT_TRANSFER,
-    FAULT_WIPE,
-    Event,
-    Fault,
-    Member,
-    World,
-    random_below,
-    random_between,
-    random_next,
-    world_schedule,
+    EV_FAULT, FAULT_CHANGE, FAULT_CLOCK_FAILURE, FAULT_CLOCK_JUMP, FAULT_CLOCK_RATE, FAULT_COPY, FAULT_CRASH, FAULT_DAMAGE,
+    FAULT_DISK_FAILURE, FAULT_FORGET, FAULT_KINDS, FAULT_LATE_EXTENSION, FAULT_PARTITION, FAULT_PAUSE, FAULT_PUT_BACK,
+    FAULT_REPLACE, FAULT_SLOW_LINK, FAULT_STEP_DOWN, FAULT_TRANSFER, FAULT_WIPE, Event, Fault, Member, World, random_below,
+    random_between, random_next, world_schedule,
 )
 
 
@@ -65,6 +38,7 @@ cdef void next_fault(World* w, int32_t kind) noexcept nogil:
 
 
 cdef void fault_event(World* w, Event* event) noexcept nogil:
+    """Handles EV_FAULT."""
     cdef Fault fault
     if w.scripted:
         harm_do(w, &w.faults.data[event.a])

@@ -5,63 +5,13 @@ A fault's end is scheduled when the fault begins, so that the cluster always rec
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
-from tenure._dev.proof.membership_faults cimport changes_propose
-from tenure._dev.proof.disk cimport disk_copy, disk_damage, disk_put_back, disk_wipe
-from tenure._dev.proof.host cimport (
-    host_crash,
-    host_forget_leader,
-    host_pause,
-    host_restart_ticks,
-    host_resume,
-    host_start,
-    host_step_down,
-    host_transfer,
-)
-from tenure._dev.proof.network cimport network_block, network_slow, network_throttle
-from tenure._dev.proof.requests cimport requests_capture_extension
 from tenure._dev.proof.world cimport (
-    COUNT_APPLY_STALLS,
-    COUNT_CLOCK_FAULTS,
-    COUNT_CLOCK_JUMPS,
-    COUNT_DISK_STALLS,
-    COUNT_PARTITIONS,
-    EV_RESTART,
-    EV_RESUME,
-    EV_THAW,
-    FAULT_APPLY_STALL,
-    FAULT_CHANGE,
-    FAULT_CLOCK_FAILURE,
-    FAULT_CLOCK_FREEZE,
-    FAULT_CLOCK_JUMP,
-    FAULT_CLOCK_RATE,
-    FAULT_COPY,
-    FAULT_CRASH,
-    FAULT_DAMAGE,
-    FAULT_DISK_FAILURE,
-    FAULT_DISK_STALL,
-    FAULT_FORGET,
-    FAULT_LATE_EXTENSION,
-    FAULT_PARTITION,
-    FAULT_PAUSE,
-    FAULT_PUT_BACK,
-    FAULT_SLOW_DISK,
-    FAULT_SLOW_LINK,
-    FAULT_STEP_DOWN,
-    FAULT_TRANSFER,
-    FAULT_WIPE,
-    STREAM_CLOCK,
-    TRACE_FAULT,
-    Event,
-    Fault,
-    Member,
-    World,
-    clock_change,
-    count,
-    random_below,
-    random_between,
-    stream_of,
-    world_schedule,
-    world_trace,
+    COUNT_APPLY_STALLS, COUNT_CLOCK_FAULTS, COUNT_CLOCK_JUMPS, COUNT_DISK_STALLS, COUNT_PARTITIONS, EV_RESTART, EV_RESUME,
+    EV_THAW, FAULT_APPLY_STALL, FAULT_CHANGE, FAULT_CLOCK_FAILURE, FAULT_CLOCK_FREEZE, FAULT_CLOCK_JUMP, FAULT_CLOCK_RATE,
+    FAULT_COPY, FAULT_CRASH, FAULT_DAMAGE, FAULT_DISK_FAILURE, FAULT_DISK_STALL, FAULT_FORGET, FAULT_LATE_EXTENSION,
+    FAULT_PARTITION, FAULT_PAUSE, FAULT_PUT_BACK, FAULT_SLOW_DISK, FAULT_SLOW_LINK, FAULT_STEP_DOWN, FAULT_TRANSFER,
+    FAULT_WIPE, STREAM_CLOCK, TRACE_FAULT, Event, Fault, Member, World, clock_change, count, random_below, random_between,
+    stream_of, world_schedule, world_trace,
 )
 
 
@@ -75,6 +25,7 @@ cdef void set_clock(World* w, Member* m, int64_t reading_ns, int64_t rate_ppm) n
 
 
 cdef void harm_begin(World* w) noexcept nogil:
+    """Boots every machine."""
     cdef int64_t bound = w.profile.clock_rate_max_ppm, draw, rate
     cdef int32_t i
     cdef uint64_t rng
@@ -223,6 +174,7 @@ cdef void harm_do(World* w, const Fault* fault) noexcept nogil:
 
 
 cdef void harm_end(World* w, Event* event) noexcept nogil:
+    """Handles EV_RESUME, EV_RESTART and EV_THAW."""
     cdef Member* m = &w.members[event.member]
     if event.kind == EV_RESUME:
         if event.incarnation == m.incarnation:

@@ -16,138 +16,37 @@ from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.blob cimport blob_release
-from tenure._core.lease cimport lease_new, lease_release
-from tenure._dev.proof.answers cimport (
-    answer_lost_proposals,
-    break_connections,
-    answer_proposals,
-    answer_read_state,
-    answer_reads,
-)
-from tenure._dev.proof.decider cimport decider_end, decider_pass, decider_tick
-from tenure._dev.proof.disk cimport disk_crash, disk_forget_writes, disk_schedule, disk_synced, disk_write
-from tenure._dev.proof.machine cimport machine_apply, machine_batch, machine_load, machine_reset
+from tenure._core.compiled cimport lease_new, lease_release
 from tenure._dev.proof.monitor cimport (
-    monitor_apply,
-    monitor_leases,
-    monitor_member,
-    monitor_restart,
-    monitor_step,
-    monitor_transfer,
-    violate,
+    monitor_apply, monitor_leases, monitor_member, monitor_restart, monitor_step, monitor_transfer, violate,
 )
-from tenure._dev.proof.network cimport network_drop_queued, network_is_blocked, network_progresses, network_send
-from tenure._dev.proof.observers cimport observers_step
-from tenure._dev.proof.operations cimport operation_answer
-from tenure._dev.proof.raft.changer cimport is_tracked
-from tenure._dev.proof.raft.backlog cimport backlog_limit_ns
-from tenure._dev.proof.raft.contact cimport raft_note_progress
+from tenure._dev.proof.raft.compiled cimport (
+    backlog_limit_ns, is_tracked, lease_on_vote, progress_of, raft_add_grant_word, raft_appended, raft_applied,
+    raft_apply_conf_change, raft_default_config, raft_fail, raft_forget_leader, raft_free, raft_has_ready, raft_last_index,
+    raft_new, raft_note_progress, raft_ready, raft_step, raft_step_down, raft_tick, raft_transfer,
+)
 from tenure._dev.proof.raft.guards cimport GUARD_FRESH_CLOCK, GUARD_STALL, guard_on
-from tenure._dev.proof.raft.holding cimport raft_add_grant_word
-from tenure._dev.proof.raft.lease_rule cimport lease_on_vote
-from tenure._dev.proof.raft.progress cimport progress_of
-from tenure._dev.proof.raft.raft cimport (
-    raft_applied,
-    raft_appended,
-    raft_apply_conf_change,
-    raft_default_config,
-    raft_fail,
-    raft_forget_leader,
-    raft_free,
-    raft_has_ready,
-    raft_last_index,
-    raft_new,
-    raft_ready,
-    raft_step,
-    raft_step_down,
-    raft_tick,
-    raft_transfer,
-)
 from tenure._dev.proof.raft.state cimport RaftConfig
 from tenure._dev.proof.raft.types cimport (
-    ENTRY_NORMAL,
-    ERR_INVARIANT,
-    LEADER,
-    MSG_SNAP,
-    OK,
-    Configuration,
-    Entry,
-    Ready,
-    Snapshot,
-    entries_release,
-    ready_release,
-)
-from tenure._dev.proof.snapshots cimport (
-    snapshots_adopt,
-    snapshots_after_apply,
-    snapshots_came,
-    snapshots_given_up,
-    snapshots_keep_back,
-    snapshots_sent,
-    snapshots_written,
+    ENTRY_NORMAL, ERR_INVARIANT, LEADER, MSG_SNAP, OK, Configuration, Entry, Ready, Snapshot, entries_release, ready_release,
 )
 from tenure._dev.proof.wall_clocks cimport note_time, recall_time
 from tenure._dev.proof.world cimport (
-    COUNT_CRASHES,
-    COUNT_DISK_FAILURES,
-    COUNT_DISK_STEP_DOWNS,
-    COUNT_FORGETS,
-    COUNT_PAUSES,
-    COUNT_PROGRESS,
-    COUNT_RESTARTS,
-    COUNT_RESTARTS_IN_PROMISE,
-    COUNT_STEP_DOWNS,
-    EV_APPLY,
-    EV_DELIVER,
-    EV_PUMP,
-    EV_REQUEST,
-    EV_RESTART,
-    EV_SNAPSHOT_CAME,
-    EV_SNAPSHOT_GIVEN_UP,
-    EV_SNAPSHOT_WRITTEN,
-    EV_SYNCED,
-    EV_TICK,
-    INPUT_APPENDED,
-    INPUT_APPLIED,
-    INPUT_FORGET,
-    INPUT_PROGRESS,
-    INPUT_READY,
-    INPUT_START,
-    INPUT_STEP,
-    INPUT_STEP_DOWN,
-    INPUT_STOP,
-    INPUT_TICK,
-    INPUT_TRANSFER,
-    PLANTED_BACKLOG_STAYS,
-    PLANTED_LEASE_BY_PROGRESS,
-    PLANTED_LOST_WAKEUP,
-    PLANTED_SLOW_LEADER_STAYS,
-    STATUS_FAIL,
-    TRACE_APPLIED,
-    TRACE_CRASH,
-    TRACE_PAUSE,
-    VIOLATION_LOG_ORDER,
-    DiskWrite,
-    Event,
-    Member,
-    World,
-    clock_now,
-    clock_span_to_true,
-    count,
-    message_free,
-    random_below,
-    random_between,
-    random_next,
-    world_input,
-    world_schedule,
-    world_trace,
-    world_trace_message,
+    COUNT_CRASHES, COUNT_DISK_FAILURES, COUNT_DISK_STEP_DOWNS, COUNT_FORGETS, COUNT_PAUSES, COUNT_PROGRESS, COUNT_RESTARTS,
+    COUNT_RESTARTS_IN_PROMISE, COUNT_STEP_DOWNS, EV_APPLY, EV_DELIVER, EV_PUMP, EV_REQUEST, EV_RESTART, EV_SNAPSHOT_CAME,
+    EV_SNAPSHOT_GIVEN_UP, EV_SNAPSHOT_WRITTEN, EV_SYNCED, EV_TICK, INPUT_APPENDED, INPUT_APPLIED, INPUT_FORGET,
+    INPUT_PROGRESS, INPUT_READY, INPUT_START, INPUT_STEP, INPUT_STEP_DOWN, INPUT_STOP, INPUT_TICK, INPUT_TRANSFER,
+    PLANTED_BACKLOG_STAYS, PLANTED_LEASE_BY_PROGRESS, PLANTED_LOST_WAKEUP, PLANTED_SLOW_LEADER_STAYS, STATUS_FAIL,
+    TRACE_APPLIED, TRACE_CRASH, TRACE_PAUSE, VIOLATION_LOG_ORDER, DiskWrite, Event, Member, World, clock_now,
+    clock_span_to_true, count, message_free, random_below, random_between, random_next, world_input, world_schedule,
+    world_trace, world_trace_message,
 )
 
 
 # ---- lifecycle
 
 cdef bint host_start(World* w, Member* m) noexcept nogil:
+    """False when the core refuses its own durable state."""
     cdef RaftConfig config
     cdef Snapshot snapshot
     cdef Snapshot* recovered = NULL
@@ -224,6 +123,7 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
 
 
 cdef void host_stop(World* w, Member* m) noexcept nogil:
+    """Frees the process's memory, nothing else."""
     cdef size_t i
     if not m.alive:
         return
@@ -248,6 +148,7 @@ cdef void host_stop(World* w, Member* m) noexcept nogil:
 
 
 cdef void host_crash(World* w, Member* m, uint64_t luck) noexcept nogil:
+    """`luck` decides how many unsynced writes survive."""
     cdef int64_t now = clock_now(w, m)
     cdef size_t survived
     if not m.alive:
@@ -318,7 +219,10 @@ cdef void host_resume(World* w, Member* m) noexcept nogil:
 # ---- inputs
 
 cdef int64_t host_reading(World* w, Member* m) noexcept nogil:
-    """Read the member's clock for this input. H08 off: inputs queued during a pause get the reading from before it."""
+    """Read the member's clock for an input that is handled now. Call `host_after_input` after every input.
+
+    H08 off: inputs queued during a pause get the reading from before it.
+    """
     if m.stale_reading:
         return m.pass_now_ns
     m.pass_now_ns = clock_now(w, m)

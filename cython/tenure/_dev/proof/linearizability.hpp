@@ -13,7 +13,7 @@ struct Operation {
 };
 
 // An operation of the key under search, in the form that the inner loop wants.
-struct Item {
+struct HistoryItem {
     std::int64_t arg1, arg2, out, call, ret;
     std::int64_t horizon;   // unknown operations: the last instant at which anyone can see their effect
     std::uint32_t source;   // index into the caller's array
@@ -25,7 +25,7 @@ struct Item {
     bool blind;             // legal in every state, and the resulting state does not depend on the former
 };
 
-struct Event {
+struct HistoryEvent {
     std::int64_t time;
     // 0 call, 1 return, 2 retire. At one instant calls sort first, so operations whose intervals touch are concurrent.
     std::uint32_t type;
@@ -50,8 +50,8 @@ inline void sort_by_key_and_call(std::uint32_t* order, std::size_t count, const 
     });
 }
 
-inline void sort_events(Event* events, std::size_t count) noexcept {
-    std::sort(events, events + count, [](const Event& a, const Event& b) {
+inline void sort_events(HistoryEvent* events, std::size_t count) noexcept {
+    std::sort(events, events + count, [](const HistoryEvent& a, const HistoryEvent& b) {
         if (a.time != b.time) return a.time < b.time;
         if (a.type != b.type) return a.type < b.type;
         return a.item < b.item;
@@ -73,7 +73,7 @@ inline const Seen* find_seen(const Seen* seen, std::size_t count, std::int64_t v
 }
 
 // Equal operations become adjacent, in order of their calls (items are numbered by call).
-inline void sort_by_effect(std::uint32_t* order, std::size_t count, const Item* items) noexcept {
+inline void sort_by_effect(std::uint32_t* order, std::size_t count, const HistoryItem* items) noexcept {
     std::sort(order, order + count, [items](std::uint32_t a, std::uint32_t b) {
         if (items[a].kind != items[b].kind) return items[a].kind < items[b].kind;
         if (items[a].arg1 != items[b].arg1) return items[a].arg1 < items[b].arg1;

@@ -1,18 +1,17 @@
-"""The linearizability checker for compiled callers (the simulator's loop): plain integers in, a result out.
-
-An operation is eight int64 (`Operation`); an array of them is the history. A value is one int64 word: an integer by
-`integer_word`, an interned text as twice its number plus one, no value by `word_absent`.
-Per kind (`out` counts only under STATUS_OK):
-
-    OP_SET   arg1 = value written
-    OP_GET   out = value or absent
-    OP_INCR  arg1 = delta (a plain integer, not a word); out = new value's word, or word_not_integer()
-    OP_CAS   arg1 = expected value or absent, arg2 = new value; out = 1 or 0
-    OP_DEL   out = number of keys removed, 1 or 0
-
-A `Checker` is zeroed memory plus `checker_init`; it keeps its buffers between calls, belongs to one thread at a time,
-and is given back by `checker_release`.
-"""
+# The linearizability checker for compiled callers (the simulator's loop): plain integers in, a result out.
+#
+# An operation is eight int64 (`Operation`); an array of them is the history. A value is one int64 word: an integer by
+# `integer_word`, an interned text as twice its number plus one, no value by `word_absent`.
+# Per kind (`out` counts only under STATUS_OK):
+#
+#     OP_SET   arg1 = value written
+#     OP_GET   out = value or absent
+#     OP_INCR  arg1 = delta (a plain integer, not a word); out = new value's word, or word_not_integer()
+#     OP_CAS   arg1 = expected value or absent, arg2 = new value; out = 1 or 0
+#     OP_DEL   out = number of keys removed, 1 or 0
+#
+# A `Checker` is zeroed memory plus `checker_init`; it keeps its buffers between calls, belongs to one thread at a time,
+# and is given back by `checker_release`.
 
 from libc.limits cimport LLONG_MIN
 from libc.stddef cimport size_t
@@ -33,7 +32,7 @@ cdef extern from "tenure/_dev/proof/linearizability.hpp" namespace "tenure" nogi
         int64_t ret
         int64_t status
 
-    cdef struct Item:
+    cdef struct HistoryItem:
         int64_t arg1
         int64_t arg2
         int64_t out
@@ -48,7 +47,7 @@ cdef extern from "tenure/_dev/proof/linearizability.hpp" namespace "tenure" nogi
         cbool observer
         cbool blind
 
-    cdef struct Event:
+    cdef struct HistoryEvent:
         int64_t time
         uint32_t type
         uint32_t item
@@ -63,24 +62,12 @@ cdef extern from "tenure/_dev/proof/linearizability.hpp" namespace "tenure" nogi
         int32_t item
 
     void sort_by_key_and_call(uint32_t* order, size_t count, const Operation* ops) noexcept
-    void sort_events(Event* events, size_t count) noexcept
+    void sort_events(HistoryEvent* events, size_t count) noexcept
     void sort_seen(Seen* seen, size_t count) noexcept
     const Seen* find_seen(const Seen* seen, size_t count, int64_t value) noexcept
-    void sort_by_effect(uint32_t* order, size_t count, const Item* items) noexcept
+    void sort_by_effect(uint32_t* order, size_t count, const HistoryItem* items) noexcept
     int lowest_bit(uint64_t word) noexcept
 
-
-cdef enum Kind:
-    OP_SET = 0
-    OP_GET = 1
-    OP_INCR = 2
-    OP_CAS = 3
-    OP_DEL = 4
-
-cdef enum Status:
-    STATUS_OK = 0
-    STATUS_FAIL = 1
-    STATUS_UNKNOWN = 2
 
 cdef enum Verdict:
     LINEARIZABLE = 0
@@ -122,8 +109,8 @@ cdef struct Checker:
     # The remaining fields are private to the search.
     Vec[uint32_t] order
     Vec[uint32_t] scratch
-    Vec[Item] items
-    Vec[Event] events
+    Vec[HistoryItem] items
+    Vec[HistoryEvent] events
     Vec[Seen] seen
     Vec[int32_t] slots
     Vec[uint64_t] live
@@ -139,8 +126,3 @@ cdef struct Checker:
     size_t furthest
     int64_t spent
     int64_t allowed
-
-
-cdef void checker_init(Checker* checker, int64_t max_steps, int64_t max_bytes) noexcept nogil
-cdef void checker_release(Checker* checker) noexcept nogil
-cdef int checker_run(Checker* checker, const Operation* ops, size_t count) noexcept nogil

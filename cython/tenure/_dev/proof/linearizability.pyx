@@ -36,6 +36,8 @@ from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from libc.limits cimport LLONG_MAX, LLONG_MIN
 from libc.string cimport memcmp, memcpy, memset
 
+from tenure._dev.proof.world cimport OP_CAS, OP_DEL, OP_GET, OP_INCR, OP_SET, STATUS_FAIL, STATUS_OK, STATUS_UNKNOWN
+
 cdef enum EventType:
     CALL = 0
     RETURN = 1
@@ -58,7 +60,7 @@ cdef inline bint is_integer(int64_t word) noexcept nogil:
     return (word & 1) == 0 and word != word_absent()
 
 
-cdef inline bint legal(const Item* item, int64_t state, int64_t* after) noexcept nogil:
+cdef inline bint legal(const HistoryItem* item, int64_t state, int64_t* after) noexcept nogil:
     """Whether `item` may come next when the key holds `state`. Sets `after` to the resulting value."""
     cdef int64_t sum
     after[0] = state
@@ -84,7 +86,7 @@ cdef inline bint legal(const Item* item, int64_t state, int64_t* after) noexcept
     return state == word_absent()
 
 
-cdef inline bint could_leave(const Item* item, int64_t word) noexcept nogil:
+cdef inline bint could_leave(const HistoryItem* item, int64_t word) noexcept nogil:
     """Whether `item` could leave the value `word`, from some state. May err only towards True."""
     if item.kind == OP_SET:
         return item.arg1 == word
@@ -158,11 +160,11 @@ cdef int prepare_unknown(Checker* c) noexcept nogil:
     cdef int64_t any_text = BEFORE_ALL
     cdef int64_t countable = BEFORE_ALL      # the horizon due to unknown increments, which accept any integer or absence
     cdef bint increments = False
-    cdef Item* item
+    cdef HistoryItem* item
     cdef int64_t before, left, horizon
     cdef const Seen* found
     cdef size_t i
-    cdef Item* other
+    cdef HistoryItem* other
     c.seen.clear()
     for i in range(c.items.size):
         item = &c.items.data[i]
@@ -235,9 +237,9 @@ cdef int load_key(Checker* c, const Operation* ops, const uint32_t* order, size_
     """Makes items and events of one key's operations, and gives every live operation a slot."""
     cdef size_t i, words
     cdef const Operation* op
-    cdef Item item
-    cdef Item* at
-    cdef Event event
+    cdef HistoryItem item
+    cdef HistoryItem* at
+    cdef HistoryEvent event
     cdef bint any_unknown = False
     cdef int32_t slots = 0
     c.items.clear()
@@ -363,7 +365,7 @@ cdef inline void drop(uint64_t* bits, int32_t slot) noexcept nogil:
 
 
 cdef inline void enter(Checker* c, uint32_t number) noexcept nogil:
-    cdef Item* item = &c.items.data[number]
+    cdef HistoryItem* item = &c.items.data[number]
     c.slots.data[item.slot] = <int32_t> number
     set_slot_bit(c.live.data, item.slot)
     if item.observer:
@@ -378,7 +380,7 @@ cdef inline void leave(Checker* c, uint32_t number) noexcept nogil:
 
 cdef void rewind(Checker* c, size_t position) noexcept nogil:
     """Takes the set of live operations back to what it was before the event at `position`."""
-    cdef Event* event
+    cdef HistoryEvent* event
     while c.position > position:
         c.position -= 1
         event = &c.events.data[c.position]
@@ -407,11 +409,11 @@ cdef inline int place_observers(Checker* c, int64_t state, bint* any_placed) noe
     return 0
 
 
-cdef bint hopeless(Checker* c, const Item* blocked, int64_t state) noexcept nogil:
+cdef bint hopeless(Checker* c, const HistoryItem* blocked, int64_t state) noexcept nogil:
     """Whether `blocked` needs a value that the key does not hold, and that no unplaced live operation could write."""
     cdef size_t w
     cdef uint64_t rest
-    cdef const Item* item
+    cdef const HistoryItem* item
     cdef int64_t wanted
     if blocked.kind == OP_GET:
         wanted = blocked.out
@@ -431,7 +433,7 @@ cdef bint hopeless(Checker* c, const Item* blocked, int64_t state) noexcept nogi
     return True
 
 
-cdef inline bint may_place(Checker* c, const Item* item, int64_t state, bint unmet, int64_t* after) noexcept nogil:
+cdef inline bint may_place(Checker* c, const HistoryItem* item, int64_t state, bint unmet, int64_t* after) noexcept nogil:
     """Whether `item` is legal in `state`, and reductions 2 and 4 allow placing it."""
     if (unmet and item.blind) or not legal(item, state, after):
         return False
@@ -440,12 +442,12 @@ cdef inline bint may_place(Checker* c, const Item* item, int64_t state, bint unm
     return True
 
 
-cdef int branch(Checker* c, const Item* blocked, int64_t state, bint unmet) noexcept nogil:
+cdef int branch(Checker* c, const HistoryItem* blocked, int64_t state, bint unmet) noexcept nogil:
     """Puts every possible next operation on the stack, the most promising on top. 0, BOUND_HIT or NO_MEMORY."""
     cdef size_t w
     cdef uint64_t rest
     cdef int64_t after, ignored
-    cdef Item* item
+    cdef HistoryItem* item
     cdef Frame frame
     cdef uint64_t* config
     cdef int rank, this_rank, kept
@@ -488,9 +490,9 @@ cdef int walk(Checker* c, bint stop_at_furthest) noexcept nogil:
     cdef int64_t next_state = 0
     cdef bint unmet = False   # the last change was an unknown operation whose effect is not observed yet
     cdef bint met
-    cdef Event* event
-    cdef Item* item
-    cdef Item* only
+    cdef HistoryEvent* event
+    cdef HistoryItem* item
+    cdef HistoryItem* only
     cdef Frame frame
     cdef const uint64_t* config
     cdef size_t w

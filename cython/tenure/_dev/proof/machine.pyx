@@ -1,5 +1,5 @@
 """The built-in state machine: one register per key, and one session per client, so that a retried command takes effect once.
-With `Profile.store`, the real store and evaluator replace it (`decider.pxd`).
+With `Profile.store`, the real store and evaluator replace it (`decider.pyx`).
 
     session.operation = the last command of that client that took effect, session.result = that command's result
 
@@ -11,25 +11,15 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from tenure._core.blob cimport Blob, blob_new
-from tenure._dev.proof.decider cimport decider_apply, decider_begin, decider_dump, decider_load, decider_read
-from tenure._dev.proof.raft.raft cimport raft_fail
+from tenure._dev.proof.raft.compiled cimport raft_fail
 from tenure._dev.proof.raft.types cimport ERR_INVARIANT, Entry
 from tenure._dev.proof.world cimport (
-    COUNT_DUPLICATES_REFUSED,
-    OP_CAS,
-    OP_INCR,
-    OP_SET,
-    Command,
-    Member,
-    Register,
-    Session,
-    World,
-    absent,
-    count,
+    COUNT_DUPLICATES_REFUSED, OP_CAS, OP_INCR, OP_SET, Command, Member, Register, Session, World, absent, count,
 )
 
 
 cdef bint machine_reset(World* w, Member* m) noexcept nogil:
+    """Creates the empty state of a process that has just started. False without memory."""
     m.registers.clear()
     m.sessions.clear()
     if w.profile.store:
@@ -40,12 +30,14 @@ cdef bint machine_reset(World* w, Member* m) noexcept nogil:
 
 
 cdef Blob* machine_payload(World* w, const Command* command) noexcept nogil:
+    """Null without memory."""
     if w.machines.context != NULL:
         return w.machines.payload(w.machines.context, command.operation, command)
     return blob_new(<const char*>command, <uint32_t>sizeof(Command))
 
 
 cdef bint machine_command(const Entry* entry, Command* command) noexcept nogil:
+    """False for an entry that carries none."""
     if entry.kind != 0 or entry.data == NULL or entry.data.size < sizeof(Command):
         return False
     memcpy(command, entry.data.bytes(), sizeof(Command))
@@ -94,6 +86,9 @@ cdef int64_t take_effect(Register* register, const Command* command) noexcept no
 
 
 cdef bint machine_batch(World* w, Member* m, const Entry* entries, size_t size) noexcept nogil:
+    """Passes a batch to a user's state machine. Call it before `machine_apply` is called for each entry of the batch, in
+    order.
+    """
     if w.machines.context == NULL:
         return True
     return w.machines.apply(w.machines.context, m.at, entries, size)
@@ -147,7 +142,9 @@ cdef bint machine_can_dump(const World* w) noexcept nogil:
 
 
 cdef Blob* machine_dump(World* w, Member* m) noexcept nogil:
-    """Serialize the state. The built-in format is the number of registers, the registers, and the sessions."""
+    """Serialize the state; null without memory. The built-in format is the number of registers, the registers, and the
+    sessions.
+    """
     cdef uint64_t registers = m.registers.size
     cdef size_t head = sizeof(uint64_t), size
     cdef Blob* blob

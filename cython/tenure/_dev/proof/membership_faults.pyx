@@ -1,30 +1,24 @@
-"""Simulates an operator who changes the membership: adds spare processes as learners or voters, and promotes, demotes or
+"""Membership changes as simulator faults: one number encodes the members to add, promote, demote and remove.
+
+    value = up to three changes of one byte each, lowest first: (ChangeKind + 1) << 4 | id;  0 = leave the joint configuration
+    direction = Transition
+
+Simulates an operator who changes the membership: adds spare processes as learners or voters, and promotes, demotes or
 removes members. Several changes at once go through a joint configuration, which ends automatically or by a further change. The
 number of voters never falls below `Profile.least_voters`.
 
 A removed process keeps running, as a real one may. It may be added again, with the log that it has.
 """
 
-from libc.stdint cimport int32_t, int64_t, uint64_t, uint8_t
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
 from libc.string cimport memset
 
-from tenure._dev.proof.disk cimport disk_is_blank
-from tenure._dev.proof.host cimport host_after_input, host_reading
-from tenure._dev.proof.raft.changer cimport ids_contain
-from tenure._dev.proof.raft.membership_status cimport raft_is_blank, raft_refusal
-from tenure._dev.proof.raft.progress cimport progress_of
-from tenure._dev.proof.raft.raft cimport raft_last_index, raft_propose_conf_change
+from tenure._dev.proof.raft.compiled cimport (
+    ids_contain, progress_of, raft_is_blank, raft_last_index, raft_propose_conf_change, raft_refusal,
+)
 from tenure._dev.proof.raft.types cimport (
-    CHANGE_ADD_LEARNER,
-    CHANGE_ADD_VOTER,
-    CHANGE_REMOVE,
-    OK,
-    REFUSED_LOST_DISK,
-    TRANSITION_AUTO,
-    TRANSITION_EXPLICIT,
-    TRANSITION_IMPLICIT,
-    ConfChange,
-    Configuration,
+    CHANGE_ADD_LEARNER, CHANGE_ADD_VOTER, CHANGE_REMOVE, OK, REFUSED_LOST_DISK, TRANSITION_AUTO, TRANSITION_EXPLICIT,
+    TRANSITION_IMPLICIT, ConfChange, Configuration,
 )
 from tenure._dev.proof.world cimport FAULT_CHANGE, INPUT_CHANGE, Fault, Member, World, random_below, world_input
 
@@ -55,6 +49,7 @@ cdef int64_t one_change(World* w, const Configuration* c, uint64_t id, int32_t* 
 
 
 cdef bint changes_decide(World* w, Fault* fault, const Configuration* c) noexcept nogil:
+    """False: nothing to change now."""
     cdef uint64_t* rng = &w.faults_random
     cdef int32_t voters = c.voters_count, wanted = 1, i, taken = 0
     cdef int64_t change
@@ -87,6 +82,7 @@ cdef bint one_is_lost(const World* w, const Configuration* c) noexcept nogil:
 
 
 cdef bint changes_can_spare(World* w, const Member* m, const Member* leader) noexcept nogil:
+    """Whether `m` may lose its disk: founding is on, and no acknowledged write would be lost, whatever else crashes."""
     cdef const Configuration* c
     if not w.profile.founding or m.wiped:
         return False
@@ -106,6 +102,9 @@ cdef bint changes_can_spare(World* w, const Member* m, const Member* leader) noe
 
 
 cdef bint changes_replace(World* w, Fault* fault, Member* leader) noexcept nogil:
+    """Replaces a voter that lost its disk: a spare becomes a learner, then takes its place in one joint change. Turns
+    the fault into that change. False: there is nothing to replace, or it cannot be done yet.
+    """
     cdef const Configuration* c = &leader.raft.configuration
     cdef uint64_t lost = 0, id
     cdef int32_t i

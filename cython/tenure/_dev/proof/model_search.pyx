@@ -16,14 +16,7 @@ from libc.string cimport memcmp, memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._dev.proof.model_rules cimport (
-    entry_term,
-    has_valid_lease,
-    is_change,
-    learners_of,
-    model_start,
-    model_successors,
-    model_violation,
-    outgoing_of,
+    entry_term, has_valid_lease, is_change, learners_of, model_start, model_successors, model_violation, outgoing_of,
     voters_of,
 )
 from tenure._dev.proof.model_state cimport *

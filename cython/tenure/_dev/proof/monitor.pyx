@@ -19,50 +19,18 @@ switched off, the same seed gives the same history. So a test can show that the 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from tenure._core.lease cimport lease_expiry_ns, lease_valid
-from tenure._dev.proof.raft.membership_status cimport founding_decode
-from tenure._dev.proof.raft.raft cimport raft_last_index
+from tenure._core.compiled cimport lease_expiry_ns, lease_valid
+from tenure._dev.proof.raft.compiled cimport founding_decode, raft_last_index
 from tenure._dev.proof.raft.state cimport Raft
 from tenure._dev.proof.raft.types cimport ENTRY_NORMAL, LEADER, MSG_TIMEOUT_NOW, OK, Configuration, Entry, Message, Snapshot
 from tenure._dev.proof.world cimport (
-    COUNT_CHANGES,
-    COUNT_COMMITTED,
-    COUNT_ELECTIONS,
-    COUNT_GRANT_PAUSES,
-    COUNT_GRANT_SPANS,
-    COUNT_LATE_TIMEOUT_NOW,
-    COUNT_LEASE_SPANS,
-    COUNT_RATE_ALARMS,
-    COUNT_TRANSFERS,
-    COUNT_TRANSFERS_ABORTED,
-    COUNT_TRANSFERS_DONE,
-    TRACE_COMMIT,
-    TRACE_LEASE_START,
-    TRACE_ROLE,
-    TRACE_VIOLATION,
-    VIOLATION_AHEAD_OF_HOLDER,
-    VIOLATION_COMMIT_NOT_STABLE,
-    VIOLATION_COMMIT_UNDER_LEASE,
-    VIOLATION_CORE_FAILED,
-    VIOLATION_ELECTION_SAFETY,
-    VIOLATION_FRESHNESS,
-    VIOLATION_GRANT_BEHIND,
-    VIOLATION_GRANT_STALLS,
-    VIOLATION_HOLDER_BEHIND,
-    VIOLATION_LEADER_COMPLETENESS,
-    VIOLATION_LOG_ORDER,
-    VIOLATION_PROMISE,
-    VIOLATION_STATE_MACHINE,
-    VIOLATION_STALE_READ,
-    VIOLATION_TWO_LEASES,
-    Command,
-    Committed,
-    Member,
-    Violation,
-    World,
-    clock_now,
-    count,
-    world_trace,
+    COUNT_CHANGES, COUNT_COMMITTED, COUNT_ELECTIONS, COUNT_GRANT_PAUSES, COUNT_GRANT_SPANS, COUNT_LATE_TIMEOUT_NOW,
+    COUNT_LEASE_SPANS, COUNT_RATE_ALARMS, COUNT_TRANSFERS, COUNT_TRANSFERS_ABORTED, COUNT_TRANSFERS_DONE, TRACE_COMMIT,
+    TRACE_LEASE_START, TRACE_ROLE, TRACE_VIOLATION, VIOLATION_AHEAD_OF_HOLDER, VIOLATION_COMMIT_NOT_STABLE,
+    VIOLATION_COMMIT_UNDER_LEASE, VIOLATION_CORE_FAILED, VIOLATION_ELECTION_SAFETY, VIOLATION_FRESHNESS,
+    VIOLATION_GRANT_BEHIND, VIOLATION_GRANT_STALLS, VIOLATION_HOLDER_BEHIND, VIOLATION_LEADER_COMPLETENESS,
+    VIOLATION_LOG_ORDER, VIOLATION_PROMISE, VIOLATION_STALE_READ, VIOLATION_STATE_MACHINE, VIOLATION_TWO_LEASES, Command,
+    Committed, Member, Violation, World, clock_now, count, world_trace,
 )
 
 cdef enum:

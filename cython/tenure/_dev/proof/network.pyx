@@ -12,31 +12,9 @@ from libc.string cimport memset
 from tenure._dev.proof.monitor cimport monitor_send
 from tenure._dev.proof.raft.types cimport MSG_TIMEOUT_NOW, MSG_VOTE_RESP, Message, message_release
 from tenure._dev.proof.world cimport (
-    COUNT_DROPPED,
-    COUNT_DUPLICATED,
-    COUNT_HELD,
-    COUNT_MESSAGES,
-    EV_DELIVER,
-    FATE_DROPPED,
-    FATE_DUPLICATED,
-    FATE_HELD,
-    MAX_SIM_MEMBERS,
-    MESSAGE_TYPES,
-    STREAM_LINK,
-    TRACE_SEND,
-    Event,
-    Fate,
-    Member,
-    World,
-    count,
-    message_copy,
-    message_take,
-    random_below,
-    random_between,
-    random_hit,
-    stream_of,
-    world_schedule,
-    world_trace_message,
+    COUNT_DROPPED, COUNT_DUPLICATED, COUNT_HELD, COUNT_MESSAGES, EV_DELIVER, FATE_DROPPED, FATE_DUPLICATED, FATE_HELD,
+    MAX_SIM_MEMBERS, MESSAGE_TYPES, STREAM_LINK, TRACE_SEND, Event, Fate, Member, World, count, message_copy, message_take,
+    random_below, random_between, random_hit, stream_of, world_schedule, world_trace_message,
 )
 
 
@@ -51,6 +29,7 @@ cdef void in_flight(World* w, int32_t to, Message* message, int64_t delay, uint6
 
 
 cdef void network_take_fates(World* w) noexcept nogil:
+    """Indexes the recorded fates of a replay. Call it once `World.fates` is filled and sorted."""
     cdef int32_t i, position = <int32_t>w.fates.size
     cdef const Fate* fate
     for i in range(MAX_SIM_MEMBERS * MAX_SIM_MEMBERS * MESSAGE_TYPES):
@@ -106,6 +85,7 @@ cdef bint drawn_fate(World* w, int32_t from_, int32_t to, const Message* message
 
 
 cdef void network_send(World* w, Member* m, Message* message) noexcept nogil:
+    """Takes over the message's buffers."""
     cdef int32_t to = <int32_t>message.to - 1
     cdef uint64_t number, rng
     cdef int64_t delay, again
@@ -154,16 +134,19 @@ cdef bint network_is_blocked(const World* w, int32_t from_, int32_t to) noexcept
 
 
 cdef void network_slow(World* w, int32_t from_, int32_t to, int64_t until_ns) noexcept nogil:
+    """Until `until_ns`, all messages of this direction wait behind a frame."""
     if from_ != to:
         w.slow_until_ns[from_][to] = max(w.slow_until_ns[from_][to], until_ns)
 
 
 cdef void network_throttle(World* w, int32_t from_, int32_t to, int64_t append_ns, int64_t until_ns) noexcept nogil:
+    """Until `until_ns`, each append with entries is such a frame, and takes `append_ns`."""
     w.append_ns[from_][to] = append_ns
     w.throttled_until_ns[from_][to] = until_ns
 
 
 cdef void network_drop_queued(World* w, const Member* m) noexcept nogil:
+    """Drops the member's messages that have not arrived yet, as a host does by replacing its connections."""
     cdef int32_t to
     for to in range(w.count):
         w.discarded[m.at][to] = w.sent[m.at][to]
@@ -172,6 +155,7 @@ cdef void network_drop_queued(World* w, const Member* m) noexcept nogil:
 
 
 cdef bint network_progresses(const World* w, int32_t from_, int32_t to) noexcept nogil:
+    """Whether bytes of a slow frame arrive now. They arrive even if the sender has died, as from a proxy's buffer."""
     return w.now_ns < w.slow_until_ns[from_][to] and not network_is_blocked(w, from_, to)
 
 

@@ -1,4 +1,12 @@
-"""Simulated watchers, lock holders and bank tellers, and the checks on what they observe."""
+"""Watchers, lock holders and bank tellers, in worlds with a store. Their observations must agree.
+
+- Watchers follow the changes at one member, and resume at another. All watchers must see the same writes, with no gap and no
+  duplicate.
+- Holders compete for one lock that never expires. Each holds the lock for a while and releases it, and retries a request whose
+  outcome is unknown. No two may hold the lock at once, and each later holder must get a higher token.
+- Tellers move money between accounts, in transactions based on balances read at any member. The total must be the same in every
+  committed state of every member.
+"""
 
 from libc.stdint cimport INT64_MIN, int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
@@ -8,28 +16,21 @@ from libcpp.atomic cimport memory_order_relaxed
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.crc32c cimport crc32c
 from tenure._core.vec cimport Vec
-from tenure._dev.proof.decider cimport decider_ask, decider_journal, decider_store
 from tenure._dev.proof.monitor cimport violate
 from tenure._dev.proof.stage cimport OUTCOME_OK
 from tenure._dev.proof.world cimport (
     COUNT_LOCKS, COUNT_MOVED, COUNT_WATCHED, HOLDERS, VIOLATION_BANK, VIOLATION_LOCK, VIOLATION_WATCHER, WATCHERS, Holder,
-    Watcher, count, random_below, random_next,
+    Member, Watcher, World, count, random_below, random_next,
 )
-from tenure._host.state.waiter cimport PHASE_TAKEN, Caller, Completion
-from tenure._store.locks cimport LOCK_GIVE_BACK, LOCK_TAKE
-from tenure._store.machine cimport LANGUAGE_LOCK, LANGUAGE_TRANSACTION
-from tenure._store.state.effects cimport key_find
-from tenure._store.state.elements cimport value_bytes
-from tenure._store.state.store cimport Store
-from tenure._store.transaction cimport ANSWER_DONE
-from tenure._store.tree.codec cimport Reader, put_bytes, put_number, take_number
-from tenure._store.tree.node cimport Item, Key, Root
-from tenure._store.tree.versions cimport versions_pin, versions_unpin
-from tenure._store.views.journal cimport JOURNAL_GONE, JOURNAL_READ, Journal, JournalCode, Record, journal_read
-from tenure._store.views.journal_summary cimport SUMMARY, atomic_write_bytes
-
-import tenure._store.locks  # no-cython-lint: the import registers these requests with the store
-import tenure._store.transaction  # no-cython-lint
+from tenure._host.state.compiled cimport PHASE_TAKEN, Caller, Completion
+from tenure._store.compiled cimport ANSWER_DONE, LANGUAGE_LOCK, LANGUAGE_TRANSACTION, LOCK_GIVE_BACK, LOCK_TAKE
+from tenure._store.state.compiled cimport Store, key_find, value_bytes
+from tenure._store.tree.compiled cimport (
+    Item, Key, Reader, Root, put_bytes, put_number, take_number, versions_pin, versions_unpin,
+)
+from tenure._store.views.compiled cimport (
+    JOURNAL_GONE, JOURNAL_READ, SUMMARY, Journal, JournalCode, Record, atomic_write_bytes, journal_read,
+)
 
 cdef enum:
     REST = 0                    # values of `Holder.does`, besides LOCK_TAKE and LOCK_GIVE_BACK
@@ -280,6 +281,7 @@ cdef void teller_step(World* w, Member* m, int64_t now_ns) noexcept nogil:
 
 
 cdef void observers_step(World* w, Member* m, int64_t now_ns) noexcept nogil:
+    """Lets randomly chosen observers take their next step at this member."""
     cdef int32_t i
     if random_below(&w.observers_random, 2) == 0:
         holder_step(w, m, <int32_t>random_below(&w.observers_random, HOLDERS), now_ns)

@@ -6,29 +6,13 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
 from libc.string cimport memset
 
 from tenure._dev.proof.world cimport (
-    COUNT_FAILED,
-    COUNT_OK,
-    COUNT_OPERATIONS,
-    COUNT_UNKNOWN,
-    EV_REPLY,
-    OP_GET,
-    STATUS_FAIL,
-    STATUS_OK,
-    STATUS_UNKNOWN,
-    TRACE_FINISH,
-    Event,
-    Member,
-    Row,
-    World,
-    count,
-    random_below,
-    random_hit,
-    world_schedule,
-    world_trace,
+    COUNT_FAILED, COUNT_OK, COUNT_OPERATIONS, COUNT_UNKNOWN, EV_REPLY, OP_GET, STATUS_FAIL, STATUS_OK, STATUS_UNKNOWN,
+    TRACE_FINISH, Event, Member, Row, World, count, random_below, random_hit, world_schedule, world_trace,
 )
 
 
 cdef int64_t operation_open(World* w, int32_t client, uint64_t rng) noexcept nogil:
+    """Adds a row whose random draws are seeded by `rng`; 0 without memory."""
     cdef Row row
     memset(&row, 0, sizeof(row))
     row.client = client
@@ -47,6 +31,10 @@ cdef int64_t operation_open(World* w, int32_t client, uint64_t rng) noexcept nog
 
 cdef void operation_answer(
         World* w, const Member* m, int64_t operation, uint8_t status, int64_t out, uint8_t attempt=0) noexcept nogil:
+    """Sends an answer to the client that waits for `operation`. The answer may be lost, which makes a write's outcome
+    unknown. `attempt` names the attempt that is answered: the client accepts only the answer to its last one. 0 = any
+    attempt.
+    """
     cdef Event* event
     cdef uint64_t* rng
     if operation <= 0 or <size_t>operation > w.history.size:
@@ -66,6 +54,7 @@ cdef void operation_answer(
 
 
 cdef bint operation_finish(World* w, int32_t client, int64_t operation, uint8_t status, int64_t out) noexcept nogil:
+    """The client learned the outcome, or gave up. False when it no longer waits for this operation."""
     cdef Row* row
     if w.clients.data[client].operation != operation:
         return False

@@ -12,59 +12,19 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._core.lease cimport lease_expiry_ns, lease_extend, lease_generation, lease_valid
-from tenure._dev.proof.answers cimport answer_read
-from tenure._dev.proof.decider cimport decider_propose
-from tenure._dev.proof.host cimport host_after_input, host_reading
-from tenure._dev.proof.machine cimport machine_payload
+from tenure._core.compiled cimport lease_expiry_ns, lease_extend, lease_generation, lease_valid
 from tenure._dev.proof.monitor cimport monitor_lease_read
-from tenure._dev.proof.operations cimport operation_answer
+from tenure._dev.proof.raft.compiled cimport raft_propose, raft_read_index, raft_want_grants
 from tenure._dev.proof.raft.guards cimport (
-    GUARD_CHECK_EVERY_READ,
-    GUARD_CLOCK_NOT_TICKS,
-    GUARD_DEADLINE,
-    GUARD_GENERATION,
-    GUARD_GRANT_APPLIED,
-    guard_on,
+    GUARD_CHECK_EVERY_READ, GUARD_CLOCK_NOT_TICKS, GUARD_DEADLINE, GUARD_GENERATION, GUARD_GRANT_APPLIED, guard_on,
 )
-from tenure._dev.proof.raft.holding cimport raft_want_grants
-from tenure._dev.proof.raft.raft cimport raft_propose, raft_read_index
 from tenure._dev.proof.raft.types cimport LEADER, OK
 from tenure._dev.proof.world cimport (
-    COUNT_FALLBACKS,
-    COUNT_GRANT_READS,
-    COUNT_LATE_EXTENSIONS,
-    COUNT_LATE_EXTENSIONS_REFUSED,
-    COUNT_LATE_LEASE_READS,
-    COUNT_LEASE_READS,
-    COUNT_READ_INDEX_FOLLOWER,
-    COUNT_READ_INDEX_LEADER,
-    COUNT_STALLED_READS,
-    EV_FINISH_READ,
-    EV_LATE_EXTEND,
-    EV_REQUEST,
-    INPUT_PROPOSE,
-    INPUT_READ,
-    OP_GET,
-    STATUS_FAIL,
-    TRACE_LEASE_READ,
-    VIA_LEASE,
-    VIA_LOG,
-    VIA_READ_INDEX,
-    Command,
-    Event,
-    Member,
-    Proposal,
-    Row,
-    WaitingRead,
-    World,
-    clock_now,
-    count,
-    random_below,
-    random_hit,
-    world_input,
-    world_schedule,
-    world_trace,
+    COUNT_FALLBACKS, COUNT_GRANT_READS, COUNT_LATE_EXTENSIONS, COUNT_LATE_EXTENSIONS_REFUSED, COUNT_LATE_LEASE_READS,
+    COUNT_LEASE_READS, COUNT_READ_INDEX_FOLLOWER, COUNT_READ_INDEX_LEADER, COUNT_STALLED_READS, EV_FINISH_READ,
+    EV_LATE_EXTEND, EV_REQUEST, INPUT_PROPOSE, INPUT_READ, OP_GET, STATUS_FAIL, TRACE_LEASE_READ, VIA_LEASE, VIA_LOG,
+    VIA_READ_INDEX, Command, Event, Member, Proposal, Row, WaitingRead, World, clock_now, count, random_below, random_hit,
+    world_input, world_schedule, world_trace,
 )
 
 cdef enum:
@@ -72,6 +32,7 @@ cdef enum:
 
 
 cdef void requests_serve(World* w, Member* m, Event* event) noexcept nogil:
+    """Implements `World.serve`."""
     cdef const Row* row
     if event.kind == EV_REQUEST:
         row = &w.history.data[event.a - 1]

@@ -10,82 +10,15 @@ from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._dev.proof.clients cimport client_event, clients_begin
-from tenure._dev.proof.decider cimport decider_passing
-from tenure._dev.proof.faults cimport fault_event, faults_begin
-from tenure._dev.proof.harm cimport harm_begin, harm_end
-from tenure._dev.proof.host cimport host_crash, host_event, host_stop
-from tenure._dev.proof.linearizability cimport (
-    Checker,
-    Operation,
-    checker_init,
-    checker_release,
-    checker_run,
-    integer_word,
-    word_absent,
-)
 from tenure._dev.proof.monitor cimport monitor_leases, violate
-from tenure._dev.proof.network cimport network_take_fates
 from tenure._dev.proof.raft.types cimport OK
-from tenure._dev.proof.requests cimport requests_serve
-from tenure._dev.proof.user cimport user_machines
 from tenure._dev.proof.world cimport (
-    COUNT_CALMS,
-    COUNT_EVENTS,
-    COUNT_MESSAGES,
-    EV_CALL,
-    EV_DELIVER,
-    EV_FAULT,
-    EV_REPLY,
-    EV_RESTART,
-    EV_RESUME,
-    EV_START,
-    EV_THAW,
-    EV_TIMEOUT,
-    FAULT_KINDS,
-    MAX_SIM_MEMBERS,
-    MESSAGE_TYPES,
-    OP_CAS,
-    OP_DEL,
-    OP_GET,
-    OP_INCR,
-    OP_SET,
-    STATUS_OK,
-    TRACE_APPLIED,
-    TRACE_CAPACITY,
-    TRACE_COMMIT,
-    TRACE_CRASH,
-    TRACE_FAULT,
-    TRACE_FINISH,
-    TRACE_LEASE_READ,
-    TRACE_LEASE_START,
-    TRACE_PAUSE,
-    TRACE_ROLE,
-    TRACE_SEND,
-    TRACE_VIOLATION,
-    VIOLATION_LIVENESS,
-    VIOLATION_WRITE_LIVENESS,
-    ClientCall,
-    Client,
-    Event,
-    Fate,
-    Fault,
-    Input,
-    ProfileC,
-    Row,
-    Trace,
-    Violation,
-    World,
-    absent,
-    clock_now,
-    count,
-    message_free,
-    world_calm,
-    world_free,
-    world_new,
-    world_pop,
-    world_schedule,
-    world_stuck,
+    COUNT_CALMS, COUNT_EVENTS, COUNT_MESSAGES, EV_CALL, EV_DELIVER, EV_FAULT, EV_REPLY, EV_RESTART, EV_RESUME, EV_START,
+    EV_THAW, EV_TIMEOUT, FAULT_KINDS, MAX_SIM_MEMBERS, MESSAGE_TYPES, OP_CAS, OP_DEL, OP_GET, OP_INCR, OP_SET, STATUS_OK,
+    TRACE_APPLIED, TRACE_CAPACITY, TRACE_COMMIT, TRACE_CRASH, TRACE_FAULT, TRACE_FINISH, TRACE_LEASE_READ, TRACE_LEASE_START,
+    TRACE_PAUSE, TRACE_ROLE, TRACE_SEND, TRACE_VIOLATION, VIOLATION_LIVENESS, VIOLATION_WRITE_LIVENESS, Client, ClientCall,
+    Event, Fate, Fault, Input, ProfileC, Row, Trace, Violation, World, absent, clock_now, count, message_free, world_calm,
+    world_free, world_new, world_pop, world_schedule, world_stuck,
 )
 
 COUNTERS = (

@@ -13,34 +13,14 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcmp, memcpy
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._dev.proof.answers cimport answer_lost_proposals
-from tenure._dev.proof.disk cimport disk_delay, disk_drop_log
-from tenure._dev.proof.machine cimport machine_can_dump, machine_dump, machine_load
 from tenure._dev.proof.monitor cimport monitor_install, violate
-from tenure._dev.proof.raft.log cimport log_term
-from tenure._dev.proof.raft.progress cimport progress_of
-from tenure._dev.proof.raft.raft cimport raft_compact, raft_note_snapshot, raft_report_snapshot
+from tenure._dev.proof.raft.compiled cimport log_term, progress_of, raft_compact, raft_note_snapshot, raft_report_snapshot
 from tenure._dev.proof.raft.state cimport SNAPSHOT, Progress
 from tenure._dev.proof.raft.types cimport OK, Configuration, Message, Snapshot, entries_release
 from tenure._dev.proof.world cimport (
-    COUNT_SNAPSHOTS,
-    COUNT_SNAPSHOTS_INSTALLED,
-    EV_SNAPSHOT_CAME,
-    EV_SNAPSHOT_GIVEN_UP,
-    EV_SNAPSHOT_WRITTEN,
-    INPUT_COMPACT,
-    INPUT_NOTE,
-    INPUT_REPORT,
-    VIOLATION_LOG_ORDER,
-    VIOLATION_STATE_MACHINE,
-    Event,
-    Member,
-    StoredSnapshot,
-    World,
-    count,
-    random_between,
-    world_input,
-    world_schedule,
+    COUNT_SNAPSHOTS, COUNT_SNAPSHOTS_INSTALLED, EV_SNAPSHOT_CAME, EV_SNAPSHOT_GIVEN_UP, EV_SNAPSHOT_WRITTEN, INPUT_COMPACT,
+    INPUT_NOTE, INPUT_REPORT, VIOLATION_LOG_ORDER, VIOLATION_STATE_MACHINE, Event, Member, StoredSnapshot, World, count,
+    random_between, world_input, world_schedule,
 )
 
 cdef enum:
@@ -106,6 +86,7 @@ cdef StoredSnapshot* keep(World* w, Member* m, Blob* data, uint64_t term) noexce
 
 
 cdef void snapshots_after_apply(World* w, Member* m) noexcept nogil:
+    """Starts a snapshot if one is due."""
     cdef uint64_t last = 0 if m.snapshot == NULL else m.snapshot.index, term
     cdef Event* event
     cdef Blob* data
@@ -152,6 +133,7 @@ cdef void snapshots_sent(World* w, Member* m, const Message* message) noexcept n
 
 
 cdef bint snapshots_keep_back(World* w, Member* m, Event* event) noexcept nogil:
+    """Takes the event's message."""
     cdef int64_t wait
     cdef Event* later
     cdef Message* message = event.message
@@ -167,11 +149,15 @@ cdef bint snapshots_keep_back(World* w, Member* m, Event* event) noexcept nogil:
 
 
 cdef void snapshots_came(World* w, Member* m, const Message* message) noexcept nogil:
+    """Call before the core learns of the snapshot."""
     m.incoming = find(w, message.snapshot.index)
 
 
 cdef StoredSnapshot* snapshots_adopt(World* w, Member* m, const Snapshot* snapshot) noexcept nogil:
-    """Load the snapshot into the state machine. It includes the committed entries that were not applied yet."""
+    """Load the snapshot into the state machine; null if there is no such file.
+
+    The snapshot includes the committed entries that were not applied yet.
+    """
     cdef StoredSnapshot* stored = find(w, snapshot.index)
     if stored == NULL or stored.term != snapshot.term:
         violate(w, VIOLATION_LOG_ORDER, m, 0, snapshot.index, snapshot.term)

@@ -7,13 +7,13 @@ host's member, fence and clocks, so it must use their names.
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
 from tenure._core.blob cimport Blob
-from tenure._core.state_machine cimport StateMachine
+from tenure._core.compiled cimport StateMachine
 from tenure._core.vec cimport Vec
 from tenure._dev.proof.raft.state cimport Raft
 from tenure._dev.proof.raft.types cimport Entry, ReadState
 from tenure._dev.proof.world cimport Member as Played, World
-from tenure._host.group.member cimport MemberGauges
-from tenure._host.state.waiter cimport Caller
+from tenure._host.state.compiled cimport Caller
+from tenure._host.state.gauges cimport MemberGauges
 
 cdef enum Outcome:
     # As `_host/state/member_state.pxd` numbers them.

@@ -4,13 +4,12 @@ from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.blob cimport blob_release
-from tenure._core.lease cimport lease_valid
-from tenure._dev.proof.raft.group_time cimport raft_tell_wall
-from tenure._dev.proof.raft.raft cimport raft_fail, raft_propose, raft_read_index
+from tenure._core.compiled cimport lease_valid
+from tenure._dev.proof.raft.compiled cimport raft_fail, raft_propose, raft_read_index, raft_tell_wall
 from tenure._dev.proof.raft.types cimport ERR_MEMORY, OK
 from tenure._dev.proof.wall_clocks cimport wall_clock
 from tenure._dev.proof.world cimport clock_now
-from tenure._host.state.waiter cimport caller_answer
+from tenure._host.state.compiled cimport caller_answer
 
 cdef extern from "tenure/_dev/proof/stage.hpp" namespace "tenure" nogil:
     cdef struct StageClock:

@@ -6,7 +6,6 @@ from libc.stdint cimport int32_t, int64_t, uint32_t
 from libc.string cimport memcpy, memset
 
 from tenure._core.blob cimport Blob, blob_new
-from tenure._dev.proof.machine cimport machine_command
 from tenure._dev.proof.raft.types cimport Entry
 from tenure._dev.proof.world cimport OP_GET, OP_SET, Command, Machines, Row
 
@@ -75,6 +74,7 @@ cdef Blob* payload(void* context, int64_t operation, const Command* command) noe
 
 
 cdef Machines user_machines(object bridge):
+    """`bridge` is a `tenure.sim.machines.Bridge`, which must outlive the world."""
     cdef Machines machines
     memset(&machines, 0, sizeof(machines))
     machines.context = <void*>bridge

@@ -8,10 +8,8 @@ message that a new leader had received.
 from libc.stdint cimport int64_t, uint64_t
 
 from tenure._dev.proof.monitor cimport violate
-from tenure._dev.proof.raft.group_time cimport raft_knows_time, raft_restore_time, raft_time_ns
-from tenure._dev.proof.world cimport (
-    STREAM_WALL_CLOCKS, VIOLATION_TIME, random_below, random_between, stream_of,
-)
+from tenure._dev.proof.raft.compiled cimport raft_knows_time, raft_restore_time, raft_time_ns
+from tenure._dev.proof.world cimport STREAM_WALL_CLOCKS, VIOLATION_TIME, random_below, random_between, stream_of
 
 cdef enum:
     SKEW_NS = 70000000          # between the wall clocks of two machines

@@ -5,8 +5,8 @@ events are ordered by (true time, order of creation), and nothing depends on an 
 
 Randomness comes from many small splitmix64 streams: one for the faults, and one for each client, each operation, each message
 of a link and each process. So when a replay omits a decision, only the consequences of that decision change. On request, a
-world records the decisions that a replay may omit: faults (`Fault`), client calls (`ClientCall`) and the loss, duplication or holding
-back of messages (`Fate`). A world that replays such a record draws none of these three.
+world records the decisions that a replay may omit: faults (`Fault`), client calls (`ClientCall`) and the loss, duplication or
+holding back of messages (`Fate`). A world that replays such a record draws none of these three.
 
 Layers, lowest first: world, monitor, network, operations, stage, evaluator, decider, machine, user, disk, answers, snapshots,
 host, requests, membership_faults, clients and faults, simulator.
@@ -15,7 +15,7 @@ host, requests, membership_faults, clients and faults, simulator.
 from libc.stdint cimport INT64_MIN, int32_t, int64_t, uint64_t, uint8_t
 
 from tenure._core.blob cimport Blob
-from tenure._core.lease cimport LeaseWord
+from tenure._core.compiled cimport LeaseWord
 from tenure._core.vec cimport Vec
 from tenure._dev.proof.raft.state cimport Raft
 from tenure._dev.proof.raft.types cimport Configuration, Entry, HardState, Message
@@ -152,7 +152,6 @@ cdef enum CounterKind:
     COUNT_KINDS = 52
 
 cdef enum OperationKind:
-    # numbered as the checker of linearizability numbers them
     OP_SET = 0
     OP_GET = 1
     OP_INCR = 2
@@ -306,7 +305,7 @@ cdef struct Fault:
     int64_t at_ns
     int64_t from_ns         # when the links are cut, which may be later than `at_ns`
     int64_t until_ns
-    int64_t value           # jump, wait, a random number, or a change of the membership (see membership_faults.pxd)
+    int64_t value           # jump, wait, a random number, or a change of the membership (see membership_faults.pyx)
     int64_t rate_ppm        # of the clock from now on, or after a reboot
     int64_t reading_ns      # of the clock after a reboot; 0 = the machine stays up
     int32_t kind            # FaultKind
@@ -445,7 +444,7 @@ cdef struct Member:
     uint64_t applied
     Vec[Register] registers
     Vec[Session] sessions   # by client
-    void* decider           # with a store, replaces the registers and sessions; see decider.pxd
+    void* decider           # with a store, replaces the registers and sessions; see decider.pyx
 
     # see wall_clocks.pyx
     uint64_t wall_random
@@ -575,7 +574,7 @@ cdef enum:
     WATCHERS = 2
 
 cdef struct Holder:
-    # A client that takes the lock from time to time; see observers.pxd.
+    # A client that takes the lock from time to time; see observers.pyx.
     int32_t does                    # REST, LOCK_TAKE, HOLDS or LOCK_GIVE_BACK
     bint asks                       # a request is under way
     uint64_t name                   # drawn again for each acquisition

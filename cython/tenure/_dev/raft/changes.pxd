@@ -3,7 +3,7 @@
 from libc.stdint cimport uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._raft.changer cimport Changed
+from tenure._raft.compiled cimport Changed
 from tenure._raft.state cimport Progress
 from tenure._raft.types cimport ConfChange, Configuration
 

@@ -15,15 +15,16 @@ from tenure import errors
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._dev.raft.describe cimport code_name, describe_members, describe_progress
-from tenure._raft.changer cimport Changed, change_enter_joint, change_leave_joint, change_simple, configuration_is_sane
-from tenure._raft.conf_change cimport conf_change_check, conf_change_decode, conf_change_encode
-from tenure._dev.raft.describe import CHANGE_LETTERS
-from tenure._raft.progress cimport progress_follow, progress_release
+from tenure._raft.compiled cimport (
+    Changed, change_enter_joint, change_leave_joint, change_simple, conf_change_check, conf_change_decode,
+    conf_change_encode, configuration_is_sane, progress_follow, progress_release,
+)
 from tenure._raft.state cimport RaftConfig
 from tenure._raft.types cimport (
     ENTRY_CONF_CHANGE, ENTRY_CONF_CHANGE_V2, ERR_ALREADY_JOINT, ERR_CHANGE_PENDING, ERR_NOT_JOINT, ERR_SIMPLE_IN_JOINT,
     MAX_CHANGES, OK, TRANSITION_AUTO, TRANSITION_EXPLICIT, TRANSITION_IMPLICIT, ConfChange, Entry, MemberChange,
 )
+from tenure._dev.raft.describe import CHANGE_LETTERS
 
 KINDS = {letter: kind for kind, letter in CHANGE_LETTERS.items()}
 TRANSITIONS = {"auto": TRANSITION_AUTO, "implicit": TRANSITION_IMPLICIT, "explicit": TRANSITION_EXPLICIT}

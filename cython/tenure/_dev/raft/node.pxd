@@ -1,9 +1,8 @@
 """Declares `RawNode`, one member of the Raft core as a Python object."""
 
-from tenure._core.lease cimport Lease
+from tenure._core.compiled cimport Lease
 from tenure._raft.state cimport Raft
-from tenure._raft.types cimport Message as CMessage
-from tenure._raft.types cimport Ready as CReady
+from tenure._raft.types cimport Message as CMessage, Ready as CReady
 
 
 cdef class Message:

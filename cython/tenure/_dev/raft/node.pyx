@@ -16,45 +16,34 @@ from dataclasses import make_dataclass
 from tenure import errors
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
-from tenure._core.lease cimport Lease, LeaseWord
+from tenure._core.compiled cimport Lease, LeaseWord
 from tenure._core.vec cimport Vec
 from tenure._dev.raft.changes cimport change_error, fill_change
 from tenure._dev.raft.describe cimport (
     code_name, describe_entry, describe_members, describe_message, describe_ready, describe_state, describe_status,
     message_type_name, role_name,
 )
-from tenure._raft.admission cimport raft_note_acknowledged
-from tenure._raft.membership_status import founding_payload
-from tenure._dev.raft.describe import MESSAGE_TYPE_NAMES, PROGRESS_STATE_NAMES, REFUSAL_NAMES
-from tenure._raft.contact cimport raft_note_progress
-from tenure._raft.group_time cimport (
-    raft_begin_time, raft_median_wall_ns, raft_restore_time, raft_tell_wall, raft_time_ns,
+from tenure._raft.compiled cimport (
+    fill_ids, leader_check_read, lease_add_dependent, lease_drop_dependent, quorum_joint_vote, quorum_selection, quorum_vote,
+    raft_acknowledged_by, raft_add_grant_word, raft_appended, raft_applied, raft_apply_conf_change, raft_begin_time,
+    raft_campaign, raft_compact, raft_default_config, raft_fail, raft_forget_leader, raft_free, raft_has_ready,
+    raft_is_behind, raft_is_blank, raft_is_founding, raft_last_index, raft_median_wall_ns, raft_missing_founders, raft_new,
+    raft_note_acknowledged, raft_note_progress, raft_note_snapshot, raft_propose, raft_propose_conf_change, raft_read_index,
+    raft_ready, raft_refusal, raft_report_snapshot, raft_report_unreachable, raft_rest_ticks, raft_restore_time, raft_step,
+    raft_step_down, raft_tell_wall, raft_tick, raft_time_ns, raft_transfer, raft_want_grants,
 )
-from tenure._raft.holding cimport raft_add_grant_word, raft_want_grants
-from tenure._raft.lease_rule cimport lease_add_dependent, lease_drop_dependent
-from tenure._raft.membership_status cimport (
-    fill_ids, raft_is_behind, raft_is_blank, raft_is_founding, raft_missing_founders, raft_refusal, raft_acknowledged_by,
+from tenure._raft.state cimport (
+    REMOVAL_HAND_OVER, REMOVAL_STAY, REMOVAL_STEP_DOWN, Progress as CProgress, Raft, RaftConfig, Vote,
 )
-from tenure._raft.quorum cimport quorum_joint_vote, quorum_selection, quorum_vote
-from tenure._raft.raft cimport (
-    raft_appended, raft_applied, raft_apply_conf_change, raft_campaign, raft_compact, raft_default_config, raft_fail,
-    raft_forget_leader, raft_free, raft_has_ready, raft_last_index, raft_new, raft_note_snapshot, raft_propose,
-    raft_propose_conf_change, raft_read_index, raft_ready, raft_report_snapshot,
-    raft_report_unreachable, raft_rest_ticks, raft_step, raft_step_down, raft_tick, raft_transfer,
-)
-from tenure._raft.state cimport Progress as CProgress
-from tenure._raft.leader_check cimport leader_check_read
-from tenure._raft.state cimport REMOVAL_HAND_OVER, REMOVAL_STAY, REMOVAL_STEP_DOWN, Raft, RaftConfig, Vote
 from tenure._raft.types cimport (
-    ENTRY_FOUNDING, ENTRY_NORMAL, ERR_BAD_TARGET, ERR_COMPACTED, ERR_INVARIANT, ERR_LEADER_LACKS, ERR_MEMORY, ERR_NO_LEADER,
-    ERR_NOT_LEADER, ERR_OVERLOADED, ERR_CHANGE_PENDING, ERR_STEPPED_DOWN, ERR_TOO_LARGE, ERR_TRANSFER, ERR_UNAVAILABLE,
-    MAX_MEMBERS, OK, VOTE_LOST, VOTE_WON, ConfChange, VoteResult, entries_push, message_release, ready_release,
+    ENTRY_FOUNDING, ENTRY_NORMAL, ERR_BAD_TARGET, ERR_CHANGE_PENDING, ERR_COMPACTED, ERR_INVARIANT, ERR_LEADER_LACKS,
+    ERR_MEMORY, ERR_NOT_LEADER, ERR_NO_LEADER, ERR_OVERLOADED, ERR_STEPPED_DOWN, ERR_TOO_LARGE, ERR_TRANSFER,
+    ERR_UNAVAILABLE, MAX_MEMBERS, OK, VOTE_LOST, VOTE_WON, ConfChange, Configuration as CConfiguration, Entry as CEntry,
+    HardState as CHardState, Message as CMessage, Snapshot as CSnapshot, VoteResult, entries_push, message_release,
+    ready_release,
 )
-from tenure._raft.types cimport Configuration as CConfiguration
-from tenure._raft.types cimport Entry as CEntry
-from tenure._raft.types cimport HardState as CHardState
-from tenure._raft.types cimport Message as CMessage
-from tenure._raft.types cimport Snapshot as CSnapshot
+from tenure._dev.raft.describe import MESSAGE_TYPE_NAMES, PROGRESS_STATE_NAMES, REFUSAL_NAMES
+from tenure._raft.compiled import founding_payload
 
 
 def value_type(str name, *fields):

@@ -23,7 +23,7 @@ import os
 
 cimport cython
 from cpython.exc cimport PyErr_SetFromErrno
-from libc.errno cimport ENOMEM, ESRCH, errno
+from libc.errno cimport ENOMEM, ESRCH
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.stdlib cimport calloc, free
@@ -34,36 +34,33 @@ from libcpp.atomic cimport (
 from posix.fcntl cimport O_CLOEXEC, O_RDONLY, O_RDWR, fcntl, open as posix_open
 from posix.mman cimport MADV_DONTFORK, madvise, munmap
 from posix.stat cimport fchmod
-from posix.unistd cimport close, ftruncate
+from posix.unistd cimport ftruncate
 
-from tenure._core.applied_index cimport applied_load
-from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._core.lease cimport lease_close, lease_expiry_ns, lease_extend, lease_generation, lease_invalidate
+from tenure._core.compiled cimport (
+    applied_load, clock_monotonic_ns, clock_now_ns, lease_close, lease_expiry_ns, lease_extend, lease_generation,
+    lease_invalidate,
+)
+from tenure._core.posix cimport close, errno
 from tenure._core.vec cimport Vec
-from tenure._host.front_end cimport FrontCalls, FrontEnd, HostContext
-from tenure._host.group.member cimport Member
-from tenure._raft.holding cimport raft_add_grant_word
-from tenure._raft.lease_rule cimport lease_add_dependent
-from tenure._store.machine cimport KeyValueMachine
-from tenure._store.state.read_log cimport ReadLog, read_log_add, read_log_drain, read_log_follow
-from tenure._store.state.store cimport Store, store_release, store_retain
-from tenure._store.tree.node cimport Root
-from tenure._store.tree.slab cimport SLAB_BYTES
-from tenure._store.tree.space cimport (
-    Space, space_allocated_bytes, space_at, space_disown, space_offset, space_ready, space_take,
+from tenure._host.compiled cimport FrontCalls, FrontEnd, HostContext
+from tenure._host.state.compiled cimport Member
+from tenure._raft.compiled cimport lease_add_dependent, raft_add_grant_word
+from tenure._store.compiled cimport KeyValueMachine
+from tenure._store.state.compiled cimport (
+    ReadLog, Store, read_log_add, read_log_drain, read_log_follow, store_release, store_retain,
 )
-from tenure._store.tree.versions cimport (
-    NO_VERSION, READERS, REVOKED, Hold, Versions, fence_all, hold_end, slots_oldest, versions_hold,
+from tenure._store.tree.compiled cimport (
+    NO_VERSION, READERS, REVOKED, SLAB_BYTES, Hold, Root, Space, Versions, fence_all, hold_end, slots_oldest,
+    space_allocated_bytes, space_at, space_disown, space_offset, space_ready, space_take, versions_hold,
 )
-from tenure._store.views.journal cimport Journal, journal_bytes, journal_notify
+from tenure._store.views.compiled cimport Journal, View, is_ours, journal_bytes, journal_notify, view_check
 from tenure._store.views.mapping cimport (
     HOLD_CELLS, SlotPage, Words, alive_end, alive_guard, alive_unguard, clock_offset_ns, is_alive, round_wake, seal_size,
     slot_file_new, slot_page_map, slots_begin, words_begin,
 )
 from tenure._store.views.prefix_filter cimport filter_wake
-from tenure._store.views.reading cimport View, is_ours, view_check
+from tenure._store.views.compiled import LAYOUT
 
-from tenure._store.views.attached import LAYOUT
 from tenure.errors import Closed
 
 
@@ -443,6 +440,9 @@ cdef int open_files(const Export* x, Attachment* a, Admission* admission) noexce
 
 
 cdef int export_admit(void* export, Admission* admission) noexcept nogil:
+    """Admits one reading process, and fills in its two descriptors, which the caller must close. Any thread may call
+    this. Returns 0 or an errno; ESRCH means that the member is not running.
+    """
     cdef Export* x = <Export*>export
     cdef Attachment* a
     cdef int failure
@@ -469,6 +469,7 @@ cdef int export_admit(void* export, Admission* admission) noexcept nogil:
 # --------------------------------------------------------------------------------------------------------------- Python
 
 cdef void* export_of(object exporter) except NULL:
+    """The result is valid while the `Exporter` lives."""
     return (<Exporter?>exporter).x
 
 

@@ -13,9 +13,8 @@ from libc.errno cimport ESRCH
 from libc.stdlib cimport calloc, free
 from posix.unistd cimport usleep
 
+from tenure._core.compiled cimport RANK_VITAL, takes_reserve
 from tenure._core.posix cimport EAGAIN, close, errno, getpid, pthread_join, pthread_t, thread_start
-from tenure._core.reserve cimport RANK_VITAL, takes_reserve
-from tenure._host.attached.exporter cimport Admission, export_admit, export_of
 from tenure._net.socket cimport SHUT_RDWR, SOCK_CLOEXEC, accept4, shutdown, sockaddr, sockaddr_storage, socklen_t
 
 import os

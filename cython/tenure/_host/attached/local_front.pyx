@@ -25,18 +25,19 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, strlen
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
-from tenure._core.clock cimport clock_now_ns
+from tenure._core.compiled cimport RANK_EXTRA, RANK_VITAL, clock_now_ns, takes_reserve
 from tenure._core.posix cimport (
     EAGAIN, EINTR, EPOLLIN, EPOLLOUT, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, close, epoll_ctl, epoll_event, errno,
 )
-from tenure._core.reserve cimport RANK_EXTRA, RANK_VITAL, takes_reserve
 from tenure._core.vec cimport Vec
-from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls, FrontEnd, HostContext
-from tenure._host.group.member cimport OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_UNKNOWN, member_read
-from tenure._host.requests.forwarder cimport forwarder_submit, forwarder_tick
+from tenure._host.compiled cimport FIRST_FRONT_TAG, FrontCalls, FrontEnd, HostContext
+from tenure._host.group.compiled cimport member_read
+from tenure._host.requests.compiled cimport forwarder_submit, forwarder_tick
 from tenure._host.requests.repetition cimport AWAIT_APPLY, REPEATABLE
-from tenure._host.state.waiter cimport PHASE_GIVEN_UP, PHASE_OPEN, Caller, Completion
-from tenure._net.buffer cimport (
+from tenure._host.state.compiled cimport (
+    OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_UNKNOWN, PHASE_GIVEN_UP, PHASE_OPEN, Caller, Completion,
+)
+from tenure._net.compiled cimport (
     Buffer, buffer_commit, buffer_consume, buffer_free_bytes, buffer_front, buffer_release, buffer_reserve, buffer_size,
 )
 from tenure._net.socket cimport MSG_NOSIGNAL, SHUT_RDWR, recv, send, shutdown

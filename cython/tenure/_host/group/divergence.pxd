@@ -1,8 +1,8 @@
-"""Checks that a member's state equals the leader's, by comparing hashes. Loop thread only."""
+# Checks that a member's state equals the leader's, by comparing hashes. Loop thread only.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._host.state.member_state cimport Member
+from tenure._host.state.compiled cimport Member
 
 cdef enum:
     DATA_HASHES = 18            # the kind of data frame that carries the leader's recent hashes

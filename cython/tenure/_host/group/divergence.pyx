@@ -18,9 +18,9 @@ wins. Loop thread only.
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
+from tenure._host.state.compiled cimport HASHES_KEPT, Member, StateHash
 from tenure._host.state.gauges cimport gauge_add, gauge_set
-from tenure._host.state.member_state cimport HASHES_KEPT, Member, StateHash
-from tenure._net.transport cimport transport_send_data
+from tenure._net.compiled cimport transport_send_data
 from tenure._raft.types cimport LEADER, OK
 
 cdef enum:

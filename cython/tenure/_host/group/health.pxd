@@ -1,8 +1,8 @@
-"""Publishes, for `/health`, whether a member can serve. Loop thread only."""
+# Publishes, for `/health`, whether a member can serve. Loop thread only.
 
 from libc.stdint cimport int64_t
 
-from tenure._host.group.member cimport Member
+from tenure._host.state.compiled cimport Member
 
 # Call at every tick. Sets the gauges `unreachable_leader`, `silent_leader` and `log_is_stalled`.
 cdef void health_tick(Member* m, int64_t monotonic_ns, int64_t tick_ns) noexcept nogil

@@ -2,10 +2,9 @@
 
 from libc.stdint cimport int64_t
 
-from tenure._host.group.member cimport Member, member_read_batch
+from tenure._host.state.compiled cimport Caller, Member
 from tenure._host.state.gauges cimport gauge_set
-from tenure._host.state.waiter cimport Caller
-from tenure._net.transport cimport transport_outage_ns
+from tenure._net.compiled cimport transport_outage_ns
 from tenure._raft.types cimport NO_MEMBER, OK
 
 cdef enum:

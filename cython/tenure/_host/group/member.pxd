@@ -1,38 +1,21 @@
-"""One group's replica on this host. Only the loop thread calls anything here, except for reading the gauges.
+# One group's replica on this host. Only the loop thread calls anything here, except for reading the gauges.
+#
+# A *Ready* is one batch of work from the Raft core. The *roster* is the table of the members' addresses (`state/roster.pxd`).
+# *Gauges* are the numbers that a member publishes to other threads (`gauges.pxd`).
 
-A *Ready* is one batch of work from the Raft core. The *roster* is the table of the members' addresses (`state/roster.pxd`).
-*Gauges* are the numbers that a member publishes to other threads (`gauges.pxd`).
-"""
+from libc.stdint cimport int32_t, int64_t, uint64_t
 
-from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
-from libcpp.atomic cimport atomic
-
-from tenure._core.applied_index cimport AppliedWord
 from tenure._core.blob cimport Blob
-from tenure._core.lease cimport LeaseWord
-from tenure._core.queue cimport Queue
-from tenure._core.state_machine cimport StateMachine
-from tenure._core.vec cimport Vec
-from tenure._core.wakeup cimport Wakeup
-from tenure._host.state.disk_lag cimport DiskLag
-from tenure._host.state.gauges cimport MemberGauges, gauges_free, gauges_new
-from tenure._host.state.member_state cimport (
-    BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, EVENT_FAILED, EVENT_LEADER_LOST, EVENT_MEMBERS, EVENT_ROLE, EVENT_SLOW_DISK,
-    EVENT_STALLED, EVENT_MEMBERSHIP_STATUS, HASHES_KEPT, OUTCOME_BEGUN_ANEW, OUTCOME_CLOSED, OUTCOME_DIVERGED, OUTCOME_FAILED,
-    OUTCOME_FULL, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_RAISED, OUTCOME_REFUSED,
-    OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, Applied, ApplyBatch, BatchKind, Download, Event, EventKind, SkipEntry, Member,
-    MemberHashes, MemberSnapshots, MemberTime, Outcome, Outgoing, PendingProposal, PendingRead, PythonMachine,
-    SnapshotPeer, StateHash, Transfer,
+from tenure._host.state.compiled cimport Caller, Member
+from tenure._host.workers.compiled cimport WriteJob
+from tenure._raft.types cimport Message
+from tenure._storage.compiled cimport StorageError
+
+# `_host/requests` cimports these and `Member` from this folder, because the simulators replace this module by its name.
+from tenure._host.state.compiled cimport (
+    OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_OK, OUTCOME_REFUSED, OUTCOME_SKIPPED,
+    OUTCOME_UNKNOWN,
 )
-from tenure._host.state.roster cimport Roster
-from tenure._host.state.waiter cimport Caller
-from tenure._host.workers.log_writer cimport WriteJob, Writer
-from tenure._host.workers.snapshotter cimport Snapshotter
-from tenure._net.transport cimport Transport
-from tenure._raft.state cimport Raft
-from tenure._raft.types cimport Entry, Message, Snapshot
-from tenure._storage.error cimport StorageError
-from tenure._storage.snapshot_file cimport SnapshotBytes
 
 cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t count, int64_t now_ns) noexcept nogil
 # Proposes the change of membership that is encoded in `payload` (conf_change.pxd). The caller gets OUTCOME_OK once the

@@ -17,38 +17,29 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memset
 from libcpp.atomic cimport memory_order_release
 
-from tenure._core.applied_index cimport applied_fail, applied_load, applied_publish, applied_release
 from tenure._core.blob cimport Blob, blob_copy, blob_new, blob_release
-from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._core.lease cimport lease_close, lease_invalidate, lease_release
-from tenure._core.queue cimport PUSHED, queue_push
-from tenure._core.wakeup cimport wakeup_notify
-from tenure._host.group.divergence cimport divergence_note
-from tenure._host.group.receipts cimport receipts_publish
-from tenure._host.machines.code_notes cimport code_note_propose
-from tenure._host.machines.hung_apply cimport hung_apply_reconnected, hung_apply_tick
-from tenure._host.machines.python_machine cimport python_appended, python_install
-from tenure._host.machines.skipped_commands cimport skipping_is_overloaded
-from tenure._host.snapshots.newcomers cimport newcomers_hold_back
-from tenure._host.snapshots.transfer cimport transfer_adopt, transfer_release, transfer_rest
-from tenure._host.state.disk_lag cimport disk_lag_successor
-from tenure._host.state.gauges cimport gauge_add, gauge_get, gauge_set
-from tenure._host.state.member_state cimport EVENT_BACKLOG, EVENT_HUNG_APPLY, EVENT_SILENT_PEER
-from tenure._host.state.roster cimport roster_encode
-from tenure._host.state.timings cimport histogram_add, history_count_reads, history_watch_lease
-from tenure._host.state.waiter cimport Caller, caller_answer
-from tenure._host.workers.log_writer cimport WriteJob, write_job_free, writer_push
-from tenure._host.workers.snapshotter cimport snapshot_job_free
-from tenure._net.transport cimport transport_drop_queued, transport_send
-from tenure._raft.conf_change cimport conf_change_decode
-from tenure._raft.election cimport raft_repeat_vote_request
-from tenure._raft.freshness cimport freshness_note
-from tenure._raft.holding cimport raft_want_grants
-from tenure._raft.leader_check cimport leader_check_read
-from tenure._raft.lease_rule cimport lease_close_dependents
-from tenure._raft.raft cimport (
-    raft_appended, raft_fail, raft_free, raft_last_index, raft_propose, raft_propose_conf_change, raft_read_index,
-    raft_ready, raft_rest_ticks, raft_step, raft_step_down, raft_tick, raft_transfer,
+from tenure._core.compiled cimport (
+    PUSHED, applied_fail, applied_load, applied_publish, applied_release, clock_monotonic_ns, clock_now_ns, lease_close,
+    lease_invalidate, lease_release, queue_push, wakeup_notify,
+)
+from tenure._core.vec cimport Vec
+from tenure._host.machines.compiled cimport (
+    code_note_propose, hung_apply_reconnected, hung_apply_tick, python_appended, python_install, skipping_is_overloaded,
+)
+from tenure._host.snapshots.compiled cimport newcomers_hold_back, transfer_adopt, transfer_release, transfer_rest
+from tenure._host.state.compiled cimport (
+    EVENT_BACKLOG, EVENT_FAILED, EVENT_HUNG_APPLY, EVENT_LEADER_LOST, EVENT_MEMBERS, EVENT_MEMBERSHIP_STATUS, EVENT_ROLE,
+    EVENT_SILENT_PEER, EVENT_SLOW_DISK, EVENT_STALLED, OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_OK, OUTCOME_UNKNOWN, Caller,
+    Event, Outgoing, PendingProposal, PendingRead, caller_answer, disk_lag_successor, histogram_add, history_count_reads,
+    history_watch_lease, roster_encode,
+)
+from tenure._host.state.gauges cimport gauge_add, gauge_get, gauge_set, gauges_free
+from tenure._host.workers.compiled cimport WriteJob, snapshot_job_free, write_job_free, writer_push
+from tenure._net.compiled cimport transport_drop_queued, transport_send
+from tenure._raft.compiled cimport (
+    conf_change_decode, freshness_note, leader_check_read, lease_close_dependents, raft_appended, raft_fail, raft_free,
+    raft_last_index, raft_propose, raft_propose_conf_change, raft_read_index, raft_ready, raft_repeat_vote_request,
+    raft_rest_ticks, raft_step, raft_step_down, raft_tick, raft_transfer, raft_want_grants,
 )
 from tenure._raft.state cimport grant_stands
 from tenure._raft.types cimport (
@@ -56,8 +47,7 @@ from tenure._raft.types cimport (
     LEADER, MAX_MEMBERS, OK, ConfChange, Configuration, Entry, Message, Ready, Snapshot, entry_bytes, messages_release,
     ready_release,
 )
-from tenure._storage.error cimport StorageError
-from tenure._storage.wal cimport Wal, wal_error
+from tenure._storage.compiled cimport StorageError, Wal, wal_error
 
 cdef enum:
     MAX_PENDING_READS = 131072      # the most unanswered quorum reads, for all callers of this member together

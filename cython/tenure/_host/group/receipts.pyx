@@ -3,13 +3,16 @@
 A member examines entries only while it asks for grants, so other members pay nothing.
 
 A *grant* is the leader's permission for a follower to read locally. A *Ready* is one batch of work from the Raft core.
+
+Loop thread only. See rule 15 in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int64_t, uint64_t
 from libcpp.atomic cimport memory_order_release
 
-from tenure._raft.raft cimport raft_last_index
-from tenure._raft.types cimport ENTRY_NORMAL, Entry
+from tenure._host.state.compiled cimport Member
+from tenure._raft.compiled cimport raft_last_index
+from tenure._raft.types cimport ENTRY_NORMAL, Entry, Ready
 
 
 cdef void tell_store(Member* m, const Ready* ready, uint64_t last) noexcept nogil:
@@ -23,6 +26,7 @@ cdef void tell_store(Member* m, const Ready* ready, uint64_t last) noexcept nogi
 
 
 cdef void receipts_publish(Member* m, const Ready* ready) noexcept nogil:
+    """Call before any message of `ready` is sent."""
     cdef uint64_t last = raft_last_index(m.raft)
     if not m.raft.holding.is_asking or ready.snapshot != NULL:
         m.has_examined_all = False

@@ -1,13 +1,12 @@
-"""Tells the other members which keys were read here, so that a leader does not evict what only its followers read.
-
-    frame      the group u32, then up to MAX_SHARED_READS records u64 (`_store/state/read_log.pxd`)
-
-A lost frame is not sent again, and builds that do not know DATA_READS ignore the frame. Loop thread only.
-"""
+# Tells the other members which keys were read here, so that a leader does not evict what only its followers read.
+#
+#     frame      the group u32, then up to MAX_SHARED_READS records u64 (`_store/state/read_log.pxd`)
+#
+# A lost frame is not sent again, and builds that do not know DATA_READS ignore the frame. Loop thread only.
 
 from libc.stdint cimport int64_t, uint32_t
 
-from tenure._host.state.member_state cimport Member
+from tenure._host.state.compiled cimport Member
 
 cdef enum:
     DATA_READS = 20             # the kind of data frame that tells a peer which keys were read

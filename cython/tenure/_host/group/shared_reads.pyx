@@ -3,8 +3,8 @@
 from libc.stdint cimport INT64_MAX, uint64_t
 from libc.string cimport memcpy
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._net.transport cimport transport_send_data
+from tenure._core.compiled cimport clock_monotonic_ns
+from tenure._net.compiled cimport transport_send_data
 from tenure._raft.types cimport OK
 
 cdef enum:

@@ -1,12 +1,11 @@
-"""Keeps the group's time running on one host. Loop thread only, once it runs.
-
-The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`).
-"""
+# Keeps the group's time running on one host. Loop thread only, once it runs.
+#
+# The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`).
 
 from libc.stdint cimport int64_t
 
-from tenure._host.group.member cimport Member
-from tenure._storage.directory cimport Directory
+from tenure._host.state.compiled cimport Member
+from tenure._storage.compiled cimport Directory
 
 # Call before the host starts. Restores the group's time from the data directory, if an earlier process saved it
 # since the machine last booted.

@@ -13,10 +13,10 @@ The *group's time* is the clock that the members share for TTLs and timeouts (`_
 from libc.stdint cimport int64_t
 from libc.stdlib cimport calloc
 
-from tenure._core.clock cimport clock_now_ns, clock_wall_ms
-from tenure._host.workers.snapshotter cimport JOB_NOTE_TIME, SnapshotJob, snapshot_job_free, snapshotter_push
-from tenure._raft.group_time cimport raft_knows_time, raft_restore_time, raft_tell_wall
-from tenure._storage.time_note cimport time_note_read
+from tenure._core.compiled cimport clock_now_ns, clock_wall_ms
+from tenure._host.workers.compiled cimport JOB_NOTE_TIME, SnapshotJob, snapshot_job_free, snapshotter_push
+from tenure._raft.compiled cimport raft_knows_time, raft_restore_time, raft_tell_wall
+from tenure._storage.compiled cimport time_note_read
 
 cdef enum:
     # The offset of the group's time from the local clock is saved on disk. It is not rewritten while the saved offset

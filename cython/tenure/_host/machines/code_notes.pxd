@@ -1,17 +1,12 @@
-"""Records under which code of a Python state machine each command was logged. Loop thread only."""
+# Records under which code of a Python state machine each command was logged. Loop thread only.
 
-from libc.stddef cimport size_t
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._host.state.member_state cimport Member
-from tenure._raft.types cimport Entry
+from tenure._host.state.compiled cimport Member
 
 # As leader, logs this member's fingerprint, unless the log has it for this term. Call before proposing a command.
 cdef void code_note_propose(Member* m, int64_t now_ns) noexcept nogil
 # Both return False if out of memory.
 cdef bint code_note_add(Member* m, uint64_t term, uint64_t fingerprint) noexcept nogil
-cdef bint code_notes_collect(Member* m, const Entry* entries, size_t count) noexcept nogil   # call for appended entries
-# Whether the command at `index`, and every later one, was logged under this member's code. The log must have `index`.
-cdef bint is_logged_under_own_code(const Member* m, uint64_t index) noexcept nogil
 # Whether some of the log is known to come from other code.
 cdef bint has_code_changed(const Member* m) noexcept nogil

@@ -10,8 +10,7 @@ A snapshot replaces notes, too. So a member stores the last note before it takes
 from libc.stddef cimport size_t
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._host.machines.skip_entries cimport HOST_CODE_NOTE, host_entry_decode, host_entry_propose
-from tenure._host.state.member_state cimport CodeNote, Member
+from tenure._host.state.compiled cimport CodeNote, Member
 from tenure._raft.types cimport ENTRY_NORMAL, LEADER, Entry
 
 
@@ -40,6 +39,7 @@ cdef bint code_note_add(Member* m, uint64_t term, uint64_t fingerprint) noexcept
 
 
 cdef bint code_notes_collect(Member* m, const Entry* entries, size_t count) noexcept nogil:
+    """Call for appended entries."""
     cdef uint64_t fingerprint
     cdef size_t i
     for i in range(count):
@@ -49,7 +49,11 @@ cdef bint code_notes_collect(Member* m, const Entry* entries, size_t count) noex
 
 
 cdef bint is_logged_under_own_code(const Member* m, uint64_t index) noexcept nogil:
-    """Later commands count as well: their leader has applied this one first, perhaps with other code."""
+    """Whether the command at `index`, and every later one, was logged under this member's code. The log must have
+    `index`.
+
+    Later commands count as well: their leader has applied this one first, perhaps with other code.
+    """
     cdef const Entry* entry
     cdef uint64_t checked_term = 0
     cdef size_t i

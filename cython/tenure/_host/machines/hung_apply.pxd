@@ -1,8 +1,8 @@
-"""Notices a call of a Python machine's `apply` that does not return, and lets another member lead. Loop thread only."""
+# Notices a call of a Python machine's `apply` that does not return, and lets another member lead. Loop thread only.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._host.state.member_state cimport Member
+from tenure._host.state.compiled cimport Member
 
 cdef enum:
     DATA_HUNG = 21              # the kind of data frame whose one byte says whether the sender's state machine hangs

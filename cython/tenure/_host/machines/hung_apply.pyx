@@ -15,10 +15,8 @@ without a leader, the hung member therefore starts over: it stands for election,
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._host.state.gauges cimport gauge_add, gauge_get, gauge_set
-from tenure._net.transport cimport transport_send_data
-from tenure._raft.progress cimport progress_of
-from tenure._raft.raft cimport raft_transfer
-from tenure._raft.replication cimport is_voter
+from tenure._net.compiled cimport transport_send_data
+from tenure._raft.compiled cimport is_voter, progress_of, raft_transfer
 from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport LEADER, NO_MEMBER, OK
 

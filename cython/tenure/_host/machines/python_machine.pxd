@@ -1,14 +1,13 @@
-"""Decides what work the thread of a Python state machine gets, and in what order. Loop thread only.
-
-A *dump* is the machine's state, serialized for a snapshot. A *load* reads a snapshot's file back.
-"""
+# Decides what work the thread of a Python state machine gets, and in what order. Loop thread only.
+#
+# A *dump* is the machine's state, serialized for a snapshot. A *load* reads a snapshot's file back.
 
 from libc.stddef cimport size_t
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._core.state_machine cimport StateMachine
+from tenure._core.compiled cimport StateMachine
 from tenure._core.vec cimport Vec
-from tenure._host.state.member_state cimport ApplyBatch, Member
+from tenure._host.state.compiled cimport ApplyBatch, Member
 from tenure._raft.types cimport Entry, Snapshot
 
 cdef enum:
@@ -43,11 +42,6 @@ cdef bint python_appended(Member* m, const Entry* entries, size_t count) noexcep
 cdef int python_hand(Member* m) noexcept nogil
 # Makes the machine restore a snapshot received from another member.
 cdef void python_install(Member* m, const Snapshot* snapshot) noexcept nogil
-# Rolls the machine back to this member's last snapshot, and replays the later entries.
-cdef void python_go_back(Member* m, int64_t now_ns) noexcept nogil
-# Call when a command raised halfway, and the machine cannot roll back because it takes no snapshots. Suspends the
-# lease; the machine's state is never read again.
-cdef void python_give_up(Member* m, int64_t now_ns) noexcept nogil
 # Call when the machine's thread has applied everything up to `index`, which may complete a rollback.
 cdef void python_caught_up(Member* m, uint64_t index, int64_t now_ns) noexcept nogil
 # Asks the machine's thread for a snapshot. Returns False if the request cannot be queued yet.

@@ -19,15 +19,13 @@ from libc.stdint cimport UINT64_MAX, int64_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
 
-from tenure._core.applied_index cimport applied_publish
-from tenure._core.queue cimport PUSHED, queue_capacity, queue_push, queue_size
-from tenure._core.state_machine cimport MACHINE_END, MACHINE_NO_MEMORY, MACHINE_OK, StateMachine
+from tenure._core.compiled cimport (
+    MACHINE_END, MACHINE_NO_MEMORY, MACHINE_OK, PUSHED, StateMachine, applied_publish, queue_capacity, queue_push,
+    queue_size, wakeup_notify,
+)
 from tenure._core.vec cimport Vec
-from tenure._core.wakeup cimport wakeup_notify
-from tenure._host.machines.code_notes cimport code_notes_collect
-from tenure._host.machines.skip_entries cimport DECISION_PENDING, DECISION_SKIP, skip_entries_note, skip_decision
-from tenure._host.state.member_state cimport BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, ApplyBatch, Member
-from tenure._raft.raft cimport raft_resume_lease, raft_suspend_lease
+from tenure._host.state.compiled cimport BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, ApplyBatch, Member
+from tenure._raft.compiled cimport raft_resume_lease, raft_suspend_lease
 from tenure._raft.types cimport (
     ENTRY_NORMAL, ERR_INVARIANT, ERR_MEMORY, OK, Entry, Snapshot, entries_push, entries_release, entry_bytes,
 )
@@ -256,12 +254,16 @@ cdef void python_install(Member* m, const Snapshot* snapshot) noexcept nogil:
 
 
 cdef void python_go_back(Member* m, int64_t now_ns) noexcept nogil:
+    """Rolls the machine back to this member's last snapshot, and replays the later entries."""
     raft_suspend_lease(m.raft, now_ns)      # stop lease reads before the machine's thread can begin the rollback
     m.python.behind = max(m.python.behind, m.raft.log.applied)
     begin_generation(m, m.snapshots.latest.index, m.snapshots.latest.term, True)
 
 
 cdef void python_give_up(Member* m, int64_t now_ns) noexcept nogil:
+    """Call when a command raised halfway, and the machine cannot roll back because it takes no snapshots. Suspends the
+    lease; the machine's state is never read again.
+    """
     raft_suspend_lease(m.raft, now_ns)
     m.python.behind = UINT64_MAX
 

@@ -1,10 +1,8 @@
-"""Log entries that tell all members to skip the command at an earlier index. `skipped_commands.pyx` writes them."""
+# Log entries that tell all members to skip the command at an earlier index. `skipped_commands.pyx` writes them.
 
-from libc.stddef cimport size_t
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport uint32_t, uint64_t
 
-from tenure._host.state.member_state cimport Member
-from tenure._raft.types cimport Entry
+from tenure._host.state.compiled cimport Member
 
 cdef enum SkipDecision:
     DECISION_APPLY = 0
@@ -21,12 +19,4 @@ cdef struct HostEntry:
     uint32_t unused
     uint64_t value
 
-# As leader, appends an ENTRY_HOST entry. Returns whether it did.
-cdef bint host_entry_propose(Member* m, uint32_t what, uint64_t value, int64_t now_ns) noexcept nogil
-# Returns whether `entry` is an ENTRY_HOST entry of the kind `what`, and if so, sets `value`.
-cdef bint host_entry_decode(const Entry* entry, uint32_t what, uint64_t* value) noexcept nogil
-cdef bint has_skip_entry(const Member* m, uint64_t index) noexcept nogil
 cdef int skip_decision(const Member* m, uint64_t index) noexcept nogil
-# Updates the member's list of skip entries. Call when `entries` are appended to the log, where they overwrite any older
-# entries at the same indexes. Returns False if out of memory.
-cdef bint skip_entries_note(Member* m, const Entry* entries, size_t count) noexcept nogil

@@ -9,12 +9,13 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
-from tenure._host.state.member_state cimport SkipEntry, Member
-from tenure._raft.raft cimport raft_propose_host
+from tenure._host.state.compiled cimport Member, SkipEntry
+from tenure._raft.compiled cimport raft_propose_host
 from tenure._raft.types cimport ENTRY_HOST, OK, Entry
 
 
 cdef bint host_entry_propose(Member* m, uint32_t what, uint64_t value, int64_t now_ns) noexcept nogil:
+    """As leader, appends an ENTRY_HOST entry. Returns whether it did."""
     cdef HostEntry said = HostEntry(what, 0, value)
     cdef Blob* payload = blob_new(<const char*>&said, sizeof(said))
     cdef bint is_appended = payload != NULL and raft_propose_host(m.raft, payload, now_ns) == OK
@@ -23,6 +24,7 @@ cdef bint host_entry_propose(Member* m, uint32_t what, uint64_t value, int64_t n
 
 
 cdef bint host_entry_decode(const Entry* entry, uint32_t what, uint64_t* value) noexcept nogil:
+    """Returns whether `entry` is an ENTRY_HOST entry of the kind `what`, and if so, sets `value`."""
     cdef HostEntry said
     if entry.kind != ENTRY_HOST or entry.data == NULL or entry.data.size != sizeof(HostEntry):
         return False
@@ -51,6 +53,9 @@ cdef int skip_decision(const Member* m, uint64_t index) noexcept nogil:
 
 
 cdef bint skip_entries_note(Member* m, const Entry* entries, size_t count) noexcept nogil:
+    """Updates the member's list of skip entries. Call when `entries` are appended to the log, where they overwrite any
+    older entries at the same indexes. Returns False if out of memory.
+    """
     cdef SkipEntry mark
     cdef size_t i = m.python.marks.size
     while count and i > 0:

@@ -1,8 +1,8 @@
-"""Decides whether to skip a command for which a Python state machine raised an exception. Loop thread only."""
+# Decides whether to skip a command for which a Python state machine raised an exception. Loop thread only.
 
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._host.state.member_state cimport Member
+from tenure._host.state.compiled cimport Member
 
 # Call when the machine has raised an exception for the command at `index`. Index 0 means that a batch failed, and the
 # faulty command is not known; the machine then applies that batch's commands one by one. `is_from_environment`: see

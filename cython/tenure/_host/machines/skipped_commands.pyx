@@ -31,13 +31,9 @@ back.
 from libc.stddef cimport size_t
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._host.machines.code_notes cimport is_logged_under_own_code
-from tenure._host.machines.python_machine cimport python_give_up, python_go_back
-from tenure._host.machines.skip_entries cimport DECISION_SKIP, HOST_SKIP, has_skip_entry, host_entry_propose, skip_decision
+from tenure._host.state.compiled cimport OUTCOME_DIVERGED, OUTCOME_RAISED, Member, SkipEntry
 from tenure._host.state.gauges cimport gauge_set
-from tenure._host.state.member_state cimport OUTCOME_DIVERGED, OUTCOME_RAISED, SkipEntry, Member
-from tenure._raft.log cimport log_term
-from tenure._raft.raft cimport raft_read_index
+from tenure._raft.compiled cimport log_term, raft_read_index
 from tenure._raft.types cimport LEADER, OK
 
 cdef enum:

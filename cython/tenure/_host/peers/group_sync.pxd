@@ -1,8 +1,8 @@
-"""Keeps the membership of a host's other groups in sync with its first group. Loop thread only."""
+# Keeps the membership of a host's other groups in sync with its first group. Loop thread only.
 
 from libc.stdint cimport int64_t
 
-from tenure._host.group.member cimport Member
+from tenure._host.state.compiled cimport Member
 
 # If `m` leads its group, proposes the next change that brings the group's membership closer to the first group's.
 # Call periodically for each of this host's members except `own`, which is the member of the first group.

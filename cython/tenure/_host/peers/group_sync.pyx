@@ -14,9 +14,8 @@ first group's leader, and the two memberships have differed for SETTLE_NS.
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.string cimport memcmp, memset
 
-from tenure._host.group.member cimport Member
-from tenure._raft.changer cimport ids_contain, is_tracked
-from tenure._raft.raft cimport raft_last_index, raft_propose_conf_change
+from tenure._host.state.compiled cimport Member
+from tenure._raft.compiled cimport ids_contain, is_tracked, raft_last_index, raft_propose_conf_change
 from tenure._raft.state cimport Progress
 from tenure._raft.types cimport (
     CHANGE_ADD_LEARNER, CHANGE_ADD_VOTER, CHANGE_REMOVE, LEADER, MAX_CHANGES, NO_MEMBER, OK, TRANSITION_AUTO, ConfChange,

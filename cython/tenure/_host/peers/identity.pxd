@@ -1,20 +1,15 @@
-"""This host's member id and start counter, which can change at run time. Loop thread only; all pointers are borrowed.
-
-The *start counter* increases with each start of the member. A host is *blank* if it has neither voted nor stored anything.
-The *identity file* in the data directory stores the id and the start counter.
-"""
+# This host's member id and start counter, which can change at run time. Loop thread only; all pointers are borrowed.
+#
+# The *start counter* increases with each start of the member. A host is *blank* if it has neither voted nor stored anything.
+# The *identity file* in the data directory stores the id and the start counter.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._host.group.member cimport Member
-from tenure._host.peers.links cimport PeerLinks
-from tenure._host.peers.peer_info cimport PeerInfos
-from tenure._host.requests.replica cimport Replica
-from tenure._host.workers.snapshotter cimport SnapshotJob, Snapshotter
-from tenure._net.handshake cimport Refused
-from tenure._net.transport cimport Transport
-from tenure._storage.directory cimport Directory
+from tenure._host.requests.compiled cimport Replica
+from tenure._host.state.compiled cimport Member
+from tenure._host.workers.compiled cimport SnapshotJob, Snapshotter
+from tenure._net.compiled cimport Refused, Transport
 
 cdef struct Identity:
     Member* member              # this host's member of the first group (group 0)

@@ -25,21 +25,17 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc
 from libc.string cimport memcpy, strlen
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._host.group.member cimport Member
-from tenure._host.peers.links cimport links_rename
-from tenure._host.peers.peer_info cimport PeerInfo, Assignment, peer_info_forget, peer_info_is_counted, peer_info_of
+from tenure._core.compiled cimport clock_monotonic_ns
+from tenure._host.state.compiled cimport Member, RosterEntry, roster_find, roster_set_own
 from tenure._host.state.gauges cimport gauge_set
-from tenure._host.state.roster cimport RosterEntry, roster_set_own, roster_find
-from tenure._host.workers.snapshotter cimport JOB_IDENTIFY, SnapshotJob, snapshot_job_free, snapshotter_push
-from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_MEMBER, REFUSAL_NONE, REFUSAL_STALE, REFUSAL_TARGET
-from tenure._net.transport cimport PeerStatistics, transport_set_identity, transport_statistics
-from tenure._raft.admission cimport raft_note_acknowledged
-from tenure._raft.membership cimport raft_rename
-from tenure._raft.membership_status cimport raft_is_blank
-from tenure._raft.raft cimport raft_fail, raft_has_ready
+from tenure._host.workers.compiled cimport JOB_IDENTIFY, SnapshotJob, snapshot_job_free, snapshotter_push
+from tenure._net.compiled cimport (
+    REFUSAL_DUPLICATE, REFUSAL_MEMBER, REFUSAL_NONE, REFUSAL_STALE, REFUSAL_TARGET, PeerStatistics, transport_set_identity,
+    transport_statistics,
+)
+from tenure._raft.compiled cimport raft_fail, raft_has_ready, raft_is_blank, raft_note_acknowledged, raft_rename
 from tenure._raft.types cimport ERR_INVARIANT, OK
-from tenure._storage.error cimport STORAGE_OK
+from tenure._storage.compiled cimport STORAGE_OK
 
 cdef enum:
     RETRY_NS = 1000000000

@@ -1,18 +1,15 @@
-"""Keeps the transport's peers in line with the roster and the configurations. Loop thread only, once the loop runs.
-
-The *roster* is the table of the members' addresses (roster.pxd). A *configuration* is one Raft group's list of voters and
-learners. A *greeting* tells a peer the sender's group and the peer's role in that group (peer_info.pxd).
-"""
+# Keeps the transport's peers in line with the roster and the configurations. Loop thread only, once the loop runs.
+#
+# The *roster* is the table of the members' addresses (roster.pxd). A *configuration* is one Raft group's list of voters and
+# learners. A *greeting* tells a peer the sender's group and the peer's role in that group (peer_info.pxd).
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
-from tenure._host.group.member cimport Member
-from tenure._host.peers.peer_info cimport PeerInfos
-from tenure._host.requests.replica cimport Replica
-from tenure._host.state.roster cimport Roster, RosterEntry
-from tenure._net.transport cimport Transport
+from tenure._host.requests.compiled cimport Replica
+from tenure._host.state.compiled cimport Member, Roster, RosterEntry
+from tenure._net.compiled cimport Transport
 
 cdef struct Leaving:
     uint64_t id
@@ -40,8 +37,6 @@ cdef void links_tick(
 # this host.
 cdef void links_greet(
     const PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, uint64_t peer) noexcept nogil
-# Call when this host has taken a new member id.
-cdef void links_rename(PeerLinks* n, Transport* t, uint64_t id) noexcept nogil
 cdef int64_t links_due_ns(const PeerLinks* n) noexcept nogil
 # Connects for a few seconds to the host at `address`, addressing it as member `id`, to learn that host's identity.
 cdef void links_meet(

@@ -23,24 +23,18 @@ from libc.string cimport memcpy, memset, strcmp, strlen
 
 from tenure._core.blob cimport Blob, blob_copy
 from tenure._core.vec cimport Vec
-from tenure._host.group.member cimport Member
-from tenure._host.peers.peer_info cimport PeerInfos, Greeting, greeting_make
-from tenure._host.requests.peer_requests cimport peer_requests_cancel
-from tenure._host.requests.replica cimport Replica
-from tenure._host.state.roster cimport (
-    DATA_ROSTER, ROSTER_ADDRESS_BYTES, ROSTER_MALFORMED, ROSTER_MEMBERS, Roster, RosterEntry, roster_encode, roster_find,
-    roster_merge, roster_release, roster_set, roster_split,
+from tenure._host.requests.compiled cimport Replica, peer_requests_cancel
+from tenure._host.state.compiled cimport (
+    DATA_ROSTER, ROSTER_ADDRESS_BYTES, ROSTER_MALFORMED, ROSTER_MEMBERS, Member, Roster, RosterEntry, roster_encode,
+    roster_find, roster_merge, roster_release, roster_set, roster_split,
 )
-from tenure._net.connections cimport peer_source_host
-from tenure._net.route cimport ROUTE_DESTINATIONS, Destination, Route, route_has
-from tenure._net.tcp cimport SocketAddress, tcp_resolve
-from tenure._net.transport cimport (
-    PeerStatistics, Transport, transport_add_peer, transport_remove_peer, transport_route, transport_send_data,
+from tenure._net.compiled cimport (
+    ROUTE_DESTINATIONS, Destination, PeerStatistics, Route, SocketAddress, Transport, peer_source_host, route_has,
+    tcp_resolve, transport_add_peer, transport_remove_peer, transport_route, transport_send_data,
     transport_set_peer_destinations, transport_statistics,
 )
 from tenure._raft.types cimport Configuration
-
-from tenure._net.route import DIAL_ERRORS
+from tenure._net.compiled import DIAL_ERRORS
 
 cdef enum:
     TELL_EVERY_NS = 2000000000
@@ -262,6 +256,7 @@ cdef void links_greet(
 
 
 cdef void links_rename(PeerLinks* n, Transport* t, uint64_t id) noexcept nogil:
+    """Call when this host has taken a new member id."""
     cdef size_t i
     n.self_id = id
     # Make `links_follow` update the peers. This host's old id counts as a peer until the group removes that id.

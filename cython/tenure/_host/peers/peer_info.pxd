@@ -1,18 +1,17 @@
-"""Peer info: the greetings and refusals exchanged with other hosts. Loop thread only, once the loop runs.
-
-A *greeting* tells a peer the sender's group and the peer's role in that group. A *refusal* is the reply that rejects a
-handshake (_net/handshake.pxd). The *roster* is the table of the members' addresses (roster.pxd). A group's *nonce* is a
-random id that tells separately founded groups apart. A *founder* is one of a new group's initial voters. The *report* is
-the summary of all peer info that Python fetches.
-"""
+# Peer info: the greetings and refusals exchanged with other hosts. Loop thread only, once the loop runs.
+#
+# A *greeting* tells a peer the sender's group and the peer's role in that group. A *refusal* is the reply that rejects a
+# handshake (_net/handshake.pxd). The *roster* is the table of the members' addresses (roster.pxd). A group's *nonce* is a
+# random id that tells separately founded groups apart. A *founder* is one of a new group's initial voters. The *report* is
+# the summary of all peer info that Python fetches.
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.evaluation cimport Builds
 from tenure._core.vec cimport Vec
-from tenure._host.group.member cimport Member
-from tenure._net.handshake cimport Refusal, Refused
+from tenure._host.state.compiled cimport Member
+from tenure._net.compiled cimport Refused
 
 cdef enum:
     DATA_IDENTITY = 19          # the kind of data frame that carries an `Assignment`, which gives a host a new member id
@@ -77,8 +76,6 @@ cdef struct PeerInfos:
     bint told_blank
     bint told_leads
 
-# Builds the greeting that `m` sends to a peer.
-cdef void greeting_make(const PeerInfos* a, const Member* m, uint64_t peer, Greeting* greeting) noexcept nogil
 # Whether this host's `Greeting.nonce`, `blank` or `leads` has changed since the last call. If so, the caller should
 # send all peers a new greeting at once.
 cdef bint greeting_is_due(PeerInfos* a, const Member* m) noexcept nogil
@@ -88,8 +85,6 @@ cdef bint peer_info_greeted(
 cdef void peer_info_refused(PeerInfos* a, uint64_t id, const Refused* refused, bint here) noexcept nogil
 cdef void peer_info_reached(PeerInfos* a, uint64_t id) noexcept nogil
 cdef void peer_info_progressed(PeerInfos* a, uint64_t id, int64_t monotonic_ns) noexcept nogil
-# Forgets all peer info, because this host has a new id.
-cdef void peer_info_forget(PeerInfos* a) noexcept nogil
 cdef const PeerInfo* peer_info_of(const PeerInfos* a, uint64_t id) noexcept nogil
 # Whether the greeting of host `id` shows that this member founded its one-member group by mistake, after a lost disk
 # (rule 9 in docs/internals/lease-safety.md). The evidence is that another group, one with a different `Greeting.nonce`,
@@ -98,9 +93,6 @@ cdef bint peer_info_refutes(const PeerInfos* a, const Member* m, uint64_t id) no
 # Whether host `id` is in this member's group, according to that host's greeting. Also true if this member has no group
 # yet.
 cdef bint peer_info_shares_group(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil
-# Whether a recent greeting from any other host counts this host as a voter or a learner.
-cdef bint peer_info_is_counted(const PeerInfos* a) noexcept nogil
-cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept nogil
 # Summarizes, from the greetings, what the members' versions of tenure can apply. `builds.lowest` becomes the minimum
 # `Greeting.kinds` of this member and of all members that have greeted. `builds.heard` says whether all members, all
 # voters or only some voters have greeted.

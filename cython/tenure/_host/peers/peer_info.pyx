@@ -17,12 +17,14 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
 from tenure._core.blob cimport Blob, blob_copy
-from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.compiled cimport clock_monotonic_ns
 from tenure._core.evaluation cimport HEARD_ALL, HEARD_SOME, HEARD_VOTERS
-from tenure._host.state.roster cimport RosterEntry, roster_find
-from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_GROUPS, REFUSAL_MEMBER, REFUSAL_NONE, REFUSAL_STALE, Refusal
-from tenure._net.transport cimport PeerStatistics, transport_statistics
-from tenure._raft.membership_status cimport raft_is_behind, raft_is_blank, raft_is_founding, raft_missing_founders, raft_refusal
+from tenure._host.state.compiled cimport RosterEntry, roster_find
+from tenure._net.compiled cimport (
+    REFUSAL_DUPLICATE, REFUSAL_GROUPS, REFUSAL_MEMBER, REFUSAL_NONE, REFUSAL_STALE, PeerStatistics, Refusal,
+    transport_statistics,
+)
+from tenure._raft.compiled cimport raft_is_behind, raft_is_blank, raft_is_founding, raft_missing_founders, raft_refusal
 from tenure._raft.types cimport LEADER, MAX_MEMBERS, Configuration
 
 cdef enum:
@@ -92,6 +94,7 @@ cdef void peer_info_progressed(PeerInfos* a, uint64_t id, int64_t monotonic_ns) 
 
 
 cdef void peer_info_forget(PeerInfos* a) noexcept nogil:
+    """Forgets all peer info, because this host has a new id."""
     a.all.clear()
 
 
@@ -158,6 +161,7 @@ cdef inline uint8_t kinds_of(const Member* m) noexcept nogil:
 
 
 cdef void greeting_make(const PeerInfos* a, const Member* m, uint64_t peer, Greeting* greeting) noexcept nogil:
+    """Builds the greeting that `m` sends to a peer."""
     memset(greeting, 0, sizeof(Greeting))
     greeting.group = m.group
     greeting.counted = count_as(m, peer)
@@ -180,7 +184,8 @@ cdef bint greeting_is_due(PeerInfos* a, const Member* m) noexcept nogil:
 
 # ---- what the peers' greetings and refused handshakes imply for this member
 
-cdef bint lower_to_greetings(const PeerInfos* a, const Member* m, const uint64_t* ids, int32_t count, Builds* builds) noexcept nogil:
+cdef bint lower_to_greetings(
+        const PeerInfos* a, const Member* m, const uint64_t* ids, int32_t count, Builds* builds) noexcept nogil:
     """Lower `builds.lowest` to the least `Greeting.kinds` of the members `ids`. Returns whether all have greeted.
 
     `kinds` is the highest type number of logged change that a member's state machine understands.
@@ -203,8 +208,9 @@ cdef void peer_info_builds(const PeerInfos* a, const Member* m, Builds* builds) 
     cdef const Configuration* c = &m.raft.configuration
     cdef bint voters, learners
     builds.lowest = kinds_of(m)
-    voters = lower_to_greetings(a, m, c.voters, c.voters_count, builds) & lower_to_greetings(a, m, c.outgoing, c.outgoing_count, builds)
-    learners = lower_to_greetings(a, m, c.learners, c.learners_count, builds)     # `learners_next` were covered as part of `outgoing`
+    voters = lower_to_greetings(a, m, c.voters, c.voters_count, builds)
+    voters &= lower_to_greetings(a, m, c.outgoing, c.outgoing_count, builds)
+    learners = lower_to_greetings(a, m, c.learners, c.learners_count, builds)     # `outgoing` has covered `learners_next`
     builds.heard = HEARD_SOME if not voters else HEARD_ALL if learners else HEARD_VOTERS
 
 
@@ -224,6 +230,7 @@ cdef bint peer_info_shares_group(const PeerInfos* a, const Member* m, uint64_t i
 
 
 cdef bint peer_info_is_counted(const PeerInfos* a) noexcept nogil:
+    """Whether a recent greeting from any other host counts this host as a voter or a learner."""
     cdef const PeerInfo* one
     cdef size_t i
     for i in range(a.all.size):

@@ -1,8 +1,6 @@
-"""Declares `Answer`, what a task waits for while its submission is pending."""
+# Declares `Answer`, what a task waits for while its submission is pending.
 
 cimport cython
-
-from tenure._host.python.completions cimport SubmissionHandle
 
 
 @cython.final

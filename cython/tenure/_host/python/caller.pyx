@@ -6,9 +6,7 @@ After a cancellation or a timeout, a submission that has started continues. One 
 cimport cython
 from libc.stdint cimport int64_t
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._host.python.answer cimport Answer
-from tenure._host.python.loop_inbox cimport LoopInbox
+from tenure._core.compiled cimport clock_monotonic_ns
 from tenure._raft.types cimport OK
 
 from tenure.errors import ForkedProcess, Overloaded, Timeout

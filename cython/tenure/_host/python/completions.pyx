@@ -7,9 +7,8 @@ cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport uint64_t
 
-from tenure._core.queue cimport Queue, queue_open, queue_pop_batch
-from tenure._core.wakeup cimport loop_wakeup_arm, loop_wakeup_drain, loop_wakeup_open
-from tenure._host.state.waiter cimport Waiter, inbox_new, inbox_release, waiter_give_up, waiter_release
+from tenure._core.compiled cimport Queue, loop_wakeup_arm, loop_wakeup_drain, loop_wakeup_open, queue_open, queue_pop_batch
+from tenure._host.state.compiled cimport Waiter, inbox_new, inbox_release, waiter_give_up, waiter_release
 
 cdef enum:
     INBOX = 65536

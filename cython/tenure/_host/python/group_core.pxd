@@ -1,14 +1,10 @@
-"""Declares `GroupCore`, Python's handle of one member."""
+# Declares `GroupCore`, Python's handle of one member.
 
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._core.applied_index cimport AppliedIndex
-from tenure._core.fence cimport Fence
-from tenure._core.lease cimport Lease
-from tenure._host.group.member cimport Member
-from tenure._host.host_state cimport Host
-from tenure._host.python.completions cimport CompletionInbox
-from tenure._host.state.waiter cimport Waiter
+from tenure._core.compiled cimport AppliedIndex, Fence, Lease
+from tenure._host.compiled cimport Host
+from tenure._host.state.compiled cimport Member, Waiter
 
 
 cdef class GroupCore:

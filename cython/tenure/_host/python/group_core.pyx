@@ -18,22 +18,17 @@ from libc.stdlib cimport calloc, free
 from libcpp.atomic cimport atomic, memory_order_acquire, memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._core.lease cimport Lease, lease_retain
+from tenure._core.compiled cimport Lease, clock_monotonic_ns, lease_retain, loop_wakeup_notify
 from tenure._core.posix cimport getpid
-from tenure._core.wakeup cimport loop_wakeup_notify
-from tenure._host.group.member cimport OUTCOME_GIVEN_UP, MemberGauges
-from tenure._host.python.completions cimport CompletionInbox, SubmissionHandle, take_outcome
-from tenure._host.state.gauges cimport gauge_get, gauges_copy
-from tenure._host.state.roster cimport RosterView
-from tenure._host.state.timings cimport history_report
-from tenure._host.state.waiter cimport (
-    Waiter, inbox_retain, waiter_free, waiter_give_up, waiter_new, waiter_release, waiter_wait,
-)
-from tenure._host.submissions cimport (
+from tenure._host.compiled cimport (
     SUBMIT_ADD_DEPENDENT, SUBMIT_DROP_DEPENDENT, SUBMIT_MEMBERS, SUBMIT_READ, Submission, host_enqueue, host_submit,
     submission_free,
 )
+from tenure._host.state.compiled cimport (
+    OUTCOME_GIVEN_UP, RosterView, Waiter, history_report, inbox_retain, waiter_free, waiter_give_up, waiter_new,
+    waiter_release, waiter_wait,
+)
+from tenure._host.state.gauges cimport MemberGauges, gauge_get, gauges_copy
 from tenure._raft.types cimport OK
 
 import threading

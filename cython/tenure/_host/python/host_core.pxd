@@ -1,19 +1,14 @@
-"""Declares `HostCore`, Python's handle of a host."""
+# Declares `HostCore`, Python's handle of a host.
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
-from tenure._core.queue cimport Queue
-from tenure._core.state_machine cimport NativeMachine
-from tenure._host.group.member cimport Member
-from tenure._host.python.group_core cimport GroupCore
-from tenure._host.python.options cimport WalOptions
-from tenure._host.state.lost_tail cimport BaseConfiguration
-from tenure._net.tls cimport SecureContext
-from tenure._net.transport cimport TransportConfig
+from tenure._core.compiled cimport NativeMachine, Queue
+from tenure._host.state.compiled cimport BaseConfiguration, Member
+from tenure._net.compiled cimport SecureContext, TransportConfig
 from tenure._raft.state cimport RaftConfig
 from tenure._raft.types cimport Snapshot
-from tenure._storage.wal cimport RecoveredGroup
+from tenure._storage.compiled cimport RecoveredGroup
 
 
 cdef class HostCore(GroupCore):

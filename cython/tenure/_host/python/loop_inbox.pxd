@@ -1,10 +1,7 @@
-"""Declares `LoopInbox`, the pending calls of one event loop."""
+# Declares `LoopInbox`, the pending calls of one event loop.
 
 cimport cython
 from libc.stdint cimport uint64_t
-
-from tenure._host.python.answer cimport Answer
-from tenure._host.python.completions cimport CompletionInbox
 
 
 @cython.final

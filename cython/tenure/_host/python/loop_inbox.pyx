@@ -16,9 +16,7 @@ and only then changes an answer.
 cimport cython
 from libc.math cimport INFINITY
 
-from tenure._host.python.answer cimport Answer
-from tenure._host.python.completions cimport CompletionInbox
-from tenure._host.state.member_state cimport OUTCOME_GIVEN_UP
+from tenure._host.state.compiled cimport OUTCOME_GIVEN_UP
 
 from collections import deque
 

@@ -1,17 +1,14 @@
-"""Declares `MachineEdge`, which connects a host to the thread of a Python state machine.
-
-A *batch* is one unit of work for that thread. Each restore of a snapshot begins a new *generation* of batches, which voids
-all earlier batches (_host/machines/python_machine.pyx).
-"""
+# Declares `MachineEdge`, which connects a host to the thread of a Python state machine.
+#
+# A *batch* is one unit of work for that thread. Each restore of a snapshot begins a new *generation* of batches, which voids
+# all earlier batches (_host/machines/python_machine.pyx).
 
 from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._host.group.member cimport ApplyBatch
-from tenure._host.python.host_core cimport HostCore
-from tenure._host.submissions cimport Submission
-from tenure._storage.directory cimport Directory
-from tenure._storage.snapshot_file cimport SnapshotSource
+from tenure._host.compiled cimport Submission
+from tenure._host.state.compiled cimport ApplyBatch
+from tenure._storage.compiled cimport Directory, SnapshotSource
 
 
 cdef class SnapshotPieces:

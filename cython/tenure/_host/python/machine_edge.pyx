@@ -15,26 +15,22 @@ from libc.stdlib cimport calloc
 from libc.string cimport memcpy, memset
 
 from tenure._core.blob cimport Blob, blob_new
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._core.queue cimport PUSH_CLOSED, PUSH_FULL, PushResult
-from tenure._core.wakeup cimport wakeup_wait
-from tenure._host.group.member cimport (
-    BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, OUTCOME_OK, OUTCOME_REFUSED, Applied, ApplyBatch,
+from tenure._core.compiled cimport PUSH_CLOSED, PUSH_FULL, PushResult, clock_monotonic_ns, wakeup_wait
+from tenure._host.compiled cimport (
+    AWAITS_CHECK, DUMP_AFTER_ROLLBACK, FROM_ENVIRONMENT, IS_SOUND, SUBMIT_APPLIED, SUBMIT_CHECKED, SUBMIT_DUMPED,
+    SUBMIT_FAIL, SUBMIT_HASHED, SUBMIT_RAISED, Submission, host_report, submission_free,
 )
-from tenure._host.machines.code_notes cimport code_note_add
-from tenure._host.machines.python_machine cimport PIECES_MAGIC, apply_batch_free, pieces_add, pieces_new
-from tenure._host.python.host_core cimport HostCore
+from tenure._host.machines.compiled cimport PIECES_MAGIC, apply_batch_free, code_note_add, pieces_add, pieces_new
+from tenure._host.state.compiled cimport (
+    BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, OUTCOME_NO_ANSWER, OUTCOME_OK, OUTCOME_REFUSED, Applied, ApplyBatch,
+    MachineSettings,
+)
 from tenure._host.state.gauges cimport gauge_get, gauge_set
-from tenure._host.state.member_state cimport OUTCOME_NO_ANSWER, MachineSettings
-from tenure._host.submissions cimport (
-    AWAITS_CHECK, DUMP_AFTER_ROLLBACK, FROM_ENVIRONMENT, IS_SOUND, SUBMIT_APPLIED, SUBMIT_CHECKED, SUBMIT_DUMPED, SUBMIT_FAIL,
-    SUBMIT_HASHED, SUBMIT_RAISED, Submission, host_report, submission_free,
-)
-from tenure._raft.log cimport log_term
-from tenure._raft.raft cimport raft_last_index
+from tenure._raft.compiled cimport log_term, raft_last_index
 from tenure._raft.types cimport Entry, entry_bytes
-from tenure._storage.error cimport STORAGE_OK, StorageError, storage_exception
-from tenure._storage.snapshot_file cimport SnapshotName, snapshot_open, snapshot_read, snapshot_source_close
+from tenure._storage.compiled cimport (
+    STORAGE_OK, SnapshotName, StorageError, snapshot_open, snapshot_read, snapshot_source_close, storage_exception,
+)
 
 from tenure.errors import InvalidArgument
 

@@ -1,10 +1,6 @@
-"""Converts named settings to a host's configuration structs."""
+# Converts named settings to a host's configuration structs.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-
-from tenure._host.host_state cimport HostConfig
-from tenure._net.transport cimport TransportConfig
-from tenure._raft.state cimport RaftConfig
 
 cdef struct WalOptions:
     uint64_t segment_bytes
@@ -19,7 +15,3 @@ cdef struct WalOptions:
     # for a follower to read locally for a short time (_raft/granting.pyx).
     int64_t grants_wanted_ns
     bint tells_address          # this member announces its address, so that peers dial that address
-
-
-# Copies the named settings in `options` into the four structs. Raises TypeError for an unknown name.
-cdef void set_options(RaftConfig* raft, HostConfig* host, WalOptions* wal, TransportConfig* transport, dict options) except *

@@ -2,13 +2,14 @@
 
 from libc.stdint cimport UINT64_MAX, uint64_t
 
-from tenure._host.host_state cimport HostConfig
-from tenure._net.transport cimport TransportConfig
-from tenure._raft.backlog cimport backlog_limit_ns
+from tenure._host.compiled cimport HostConfig
+from tenure._net.compiled cimport TransportConfig
+from tenure._raft.compiled cimport backlog_limit_ns
 from tenure._raft.state cimport RaftConfig
 
 
 cdef void set_options(RaftConfig* raft, HostConfig* host, WalOptions* wal, TransportConfig* transport, dict options) except *:
+    """Copies the named settings in `options` into the four structs. Raises TypeError for an unknown name."""
     cdef dict left = dict(options)
     raft.election_ticks = left.pop("election_ticks", raft.election_ticks)
     raft.heartbeat_ticks = left.pop("heartbeat_ticks", raft.heartbeat_ticks)

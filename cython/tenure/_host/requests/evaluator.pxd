@@ -1,22 +1,21 @@
-"""The evaluator runs requests on the leader and holds their answers until they are safe to send.
-
-To *evaluate* a request is to run it against the leader's latest state, so that the log carries only its effects.
-
-Only the host's loop thread calls this module.
-
-A *pass* is one iteration of the host's loop (`loop.pyx`). A *blocked* request waits on the leader for an event, such as the
-release of a lock. A batch is *unfenced* until this member has proved that it still led after the batch's requests arrived.
-The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`). The *date* is the
-group's time plus a replicated offset, which follows the voters' wall clocks.
-"""
+# The evaluator runs requests on the leader and holds their answers until they are safe to send.
+#
+# To *evaluate* a request is to run it against the leader's latest state, so that the log carries only its effects.
+#
+# Only the host's loop thread calls this module.
+#
+# A *pass* is one iteration of the host's loop (`loop.pyx`). A *blocked* request waits on the leader for an event, such as the
+# release of a lock. A batch is *unfenced* until this member has proved that it still led after the batch's requests arrived.
+# The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`). The *date* is the
+# group's time plus a replicated offset, which follows the voters' wall clocks.
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.evaluation cimport Builds, Evaluation
 from tenure._core.vec cimport Vec
-from tenure._host.group.member cimport Member
-from tenure._host.state.waiter cimport Caller, Completion
+from tenure._host.group.compiled cimport Member
+from tenure._host.state.compiled cimport Caller, Completion
 
 cdef enum:
     # The caller gave up before the request was evaluated. If the request was a retry, an earlier attempt may have been
@@ -89,8 +88,6 @@ cdef Evaluator* evaluator_new(Member* member) noexcept nogil
 # Frees the evaluator, which must have no pending request. Accepts null.
 cdef void evaluator_free(Evaluator* e) noexcept nogil
 
-# Whether this member leads and has applied the first entry of its term, and so all inherited entries.
-cdef bint evaluator_leads(const Evaluator* e) noexcept nogil
 # Evaluates requests, or queues them in `held`; each caller is answered once. Takes ownership of the requests.
 cdef void evaluator_propose(Evaluator* e, Blob** requests, Caller* callers, size_t count, int64_t now_ns) noexcept nogil
 

@@ -40,22 +40,18 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memset
 
 from tenure._core.blob cimport blob_copy, blob_release
-from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns
+from tenure._core.compiled cimport clock_monotonic_coarse_ns, clock_monotonic_ns, fence
 from tenure._core.evaluation cimport (
-    EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, EVALUATION_TOO_LARGE, EVALUATION_BLOCKED,
+    EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_PAUSED, EVALUATION_TOO_LARGE,
 )
-from tenure._core.fence cimport fence
-from tenure._host.group.member cimport (
-    OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_OK, OUTCOME_REFUSED, OUTCOME_UNKNOWN, member_fail,
-    member_propose, member_read,
+from tenure._host.group.compiled cimport (
+    OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_OK, OUTCOME_REFUSED, OUTCOME_UNKNOWN,
+    member_fail, member_propose, member_read,
 )
+from tenure._host.state.compiled cimport caller_answer, caller_gave_up, caller_put_back, caller_take
 from tenure._host.state.gauges cimport gauge_set
-from tenure._host.state.waiter cimport caller_answer, caller_gave_up, caller_put_back, caller_take
-from tenure._raft.group_time cimport raft_begin_time, raft_median_wall_ns, raft_time_ns
-from tenure._raft.guards cimport (
-    GUARD_DEPOSED, GUARD_FENCED, GUARD_INHERITED, GUARD_REFUSED, GUARD_SEEN, guard_on,
-)
-from tenure._raft.raft cimport raft_last_index
+from tenure._raft.compiled cimport raft_begin_time, raft_last_index, raft_median_wall_ns, raft_time_ns
+from tenure._raft.guards cimport GUARD_DEPOSED, GUARD_FENCED, GUARD_INHERITED, GUARD_REFUSED, GUARD_SEEN, guard_on
 from tenure._raft.types cimport ERR_MEMORY, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_TOO_LARGE, LEADER, OK
 
 cdef enum:
@@ -103,6 +99,7 @@ cdef inline bint guarded(const Evaluator* e, int guard) noexcept nogil:
 
 
 cdef bint evaluator_leads(const Evaluator* e) noexcept nogil:
+    """Whether this member leads and has applied the first entry of its term, and so all inherited entries."""
     return (
         e.member.raft.role == LEADER and e.member.raft.own_term_index != 0
         and (e.member.raft.log.applied >= e.member.raft.own_term_index or not guarded(e, GUARD_INHERITED)))

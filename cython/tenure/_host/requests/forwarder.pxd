@@ -1,19 +1,16 @@
-"""The forwarder takes commands to the leader's log, on this host or another. Loop thread only, once created.
-
-A *pass* is one iteration of the host's loop (`loop.pyx`). A command is *in doubt* if an earlier send of it has an unknown
-outcome. An *interruption* is a pause in sending, after a change of leader or a broken connection (`forwarder.pyx`).
-"""
+# The forwarder takes commands to the leader's log, on this host or another. Loop thread only, once created.
+#
+# A *pass* is one iteration of the host's loop (`loop.pyx`). A command is *in doubt* if an earlier send of it has an unknown
+# outcome. An *interruption* is a pause in sending, after a change of leader or a broken connection (`forwarder.pyx`).
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
-from tenure._host.group.member cimport Member
-from tenure._host.requests.evaluator cimport Evaluator
+from tenure._host.group.compiled cimport Member
 from tenure._host.requests.repetition cimport Envelope, Shorten
-from tenure._host.requests.request_numbers cimport RequestNumber, RequestNumbers
-from tenure._host.state.waiter cimport Caller, Completion
-from tenure._net.transport cimport Transport
+from tenure._host.state.compiled cimport Caller, Completion
+from tenure._net.compiled cimport Transport
 
 cdef enum:
     # The size of `Forwarder.answered`, which is indexed by `Delivery.lane` modulo this size. A *lane* is a sequence of

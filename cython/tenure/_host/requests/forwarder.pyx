@@ -43,25 +43,23 @@ from libc.string cimport memcpy, memset
 from libcpp.atomic cimport atomic, memory_order_relaxed
 
 from tenure._core.blob cimport blob_new, blob_release, blob_retain
-from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._host.group.member cimport (
+from tenure._core.compiled cimport clock_monotonic_ns, clock_now_ns
+from tenure._host.group.compiled cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_OK, OUTCOME_REFUSED, OUTCOME_SKIPPED,
     OUTCOME_UNKNOWN, member_fail, member_propose,
 )
-from tenure._host.requests.evaluator cimport OUTCOME_DROPPED, evaluator_leads, evaluator_propose
 from tenure._host.requests.forward_frames cimport (
     ANSWER_EMPTY, DATA_FORWARD, DATA_GIVE_UP, FORWARD_FLAGGED, FORWARD_MAY_BLOCK, AnswerHead, ForwardHead,
 )
 from tenure._host.requests.repetition cimport AWAIT_APPLY, FROM_PEER, NUMBERED, ONCE, REPEATABLE
-from tenure._host.requests.request_numbers cimport numbers_assign, numbers_end, numbers_release, numbers_write_head
+from tenure._host.state.compiled cimport caller_answer, caller_doubt, caller_gave_up, caller_put_back, caller_take
 from tenure._host.state.gauges cimport gauge_add
-from tenure._host.state.waiter cimport caller_answer, caller_doubt, caller_gave_up, caller_put_back, caller_take
-from tenure._net.transport cimport PeerStatistics, transport_send_data, transport_statistics
+from tenure._net.compiled cimport PeerStatistics, transport_send_data, transport_statistics
 from tenure._raft.types cimport (
-    ERR_INVARIANT, ERR_MEMORY, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_REMOVED, ERR_TOO_LARGE, ERR_TRANSFER, LEADER, NO_MEMBER, OK,
+    ERR_INVARIANT, ERR_MEMORY, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_REMOVED, ERR_TOO_LARGE, ERR_TRANSFER, LEADER, NO_MEMBER,
+    OK,
 )
-from tenure._store.deduplication cimport MAX_HEAD_BYTES, REPEATED_MS, dedup_join, dedup_repetition
-from tenure._store.locks cimport lock_shortened, lock_wait_ms
+from tenure._store.compiled cimport MAX_HEAD_BYTES, REPEATED_MS, dedup_join, dedup_repetition, lock_shortened, lock_wait_ms
 
 cdef enum:
     WAITING_BYTES = 64 << 20            # the most bytes of commands that may wait to be sent
@@ -73,7 +71,6 @@ cdef enum:
     # A command with the flag ONCE (repetition.pxd) is no longer resent once its answer was lost in more than this many
     # terms, because the command itself may be crashing the leaders.
     MAX_LOST = 2
-    MS = 1000000                        # one millisecond, in nanoseconds
     # How long to wait for a disconnected peer's answers, which may already be in this host's sockets.
     LAST_ANSWERS_NS = 50000000
     SUSPENDED_NS = 60000000000          # a longer gap between two ticks means that the process was suspended

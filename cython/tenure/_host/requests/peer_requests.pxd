@@ -1,11 +1,10 @@
-"""The commands that peers have forwarded to this member. Loop thread only, once created."""
+# The commands that peers have forwarded to this member. Loop thread only, once created.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
 from tenure._host.requests.forward_frames cimport AnswerHead
-from tenure._host.requests.forwarder cimport Forwarder
-from tenure._host.state.waiter cimport Completion
+from tenure._host.state.compiled cimport Completion
 
 cdef struct PeerRequest:
     Completion completion       # must be first: the forwarder's callback casts this field's address to the PeerRequest

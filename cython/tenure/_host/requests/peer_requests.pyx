@@ -14,14 +14,13 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
-from tenure._host.group.member cimport OUTCOME_CLOSED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, Member
+from tenure._host.group.compiled cimport OUTCOME_CLOSED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, Member
 from tenure._host.requests.forward_frames cimport (
     ANSWER_EMPTY, DATA_ANSWER, DATA_FORWARD, DATA_GIVE_UP, FORWARD_FLAGGED, FORWARD_MAY_BLOCK, ForwardHead,
 )
-from tenure._host.requests.forwarder cimport forwarder_submit
 from tenure._host.requests.repetition cimport FROM_PEER
-from tenure._host.state.waiter cimport PHASE_GIVEN_UP, PHASE_IN_DOUBT, PHASE_OPEN, Caller
-from tenure._net.transport cimport PeerStatistics, transport_send_data, transport_statistics
+from tenure._host.state.compiled cimport PHASE_GIVEN_UP, PHASE_IN_DOUBT, PHASE_OPEN, Caller
+from tenure._net.compiled cimport PeerStatistics, transport_send_data, transport_statistics
 from tenure._raft.types cimport ERR_NOT_LEADER, ERR_OVERLOADED, LEADER
 
 

@@ -1,13 +1,9 @@
-"""`Replica`: a host's state for one of its groups. Loop thread only, once it runs.
+# `Replica`: a host's state for one of its groups. Loop thread only, once it runs.
+#
+# Group 0 is the host's first group. It defines the membership of all groups (see `group_sync.pyx`), and is the only one
+# that front ends use.
 
-Group 0 is the host's first group. It defines the membership of all groups (see `group_sync.pyx`), and is the only one
-that front ends use.
-"""
-
-from tenure._host.group.member cimport Member
-from tenure._host.requests.evaluator cimport Evaluator
-from tenure._host.requests.forwarder cimport Forwarder
-from tenure._host.requests.peer_requests cimport PeerRequests
+from tenure._host.group.compiled cimport Member
 
 cdef struct Replica:
     Member* member

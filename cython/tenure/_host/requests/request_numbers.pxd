@@ -1,12 +1,11 @@
-"""The numbers by which the store recognizes a request that the forwarder resends. Loop thread only.
+# The numbers by which the store recognizes a request that the forwarder resends. Loop thread only.
+#
+# A *session* is a sequence of such numbers (`_store/deduplication.pxd`). Each request names the oldest open request of its
+# session, so that the store can forget the answers before that one. All requests that cannot block share one session. There,
+# a blocked request would make the store keep the answers of all later ones. So a request that may block gets a private
+# session, a *seat*, which is reused afterwards.
 
-A *session* is a sequence of such numbers (`_store/deduplication.pxd`). Each request names the oldest open request of its
-session, so that the store can forget the answers before that one. All requests that cannot block share one session. There,
-a blocked request would make the store keep the answers of all later ones. So a request that may block gets a private
-session, a *seat*, which is reused afterwards.
-"""
-
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport uint64_t
 
 from tenure._core.vec cimport Vec
 
@@ -24,14 +23,3 @@ cdef struct RequestNumbers:
     RequestNumber* newest
     uint64_t seats              # how many private sessions were created
     Vec[uint64_t] free_seats
-
-# Gives a request its number. Returns False if out of memory.
-cdef bint numbers_assign(RequestNumbers* all, RequestNumber* one, bint may_block) noexcept nogil
-# Call when a request that has a number has ended.
-cdef void numbers_end(RequestNumbers* all, RequestNumber* one) noexcept nogil
-# Writes the request's deduplication header, of at most MAX_HEAD_BYTES, and returns its size. `incarnation` identifies this
-# process. Requests with the same `lane` keep their order.
-cdef uint32_t numbers_write_head(
-    const RequestNumbers* all, const RequestNumber* one, uint64_t incarnation, uint64_t lane, bint is_repetition, char* into
-) noexcept nogil
-cdef void numbers_release(RequestNumbers* all) noexcept nogil

@@ -2,13 +2,14 @@
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from tenure._store.deduplication cimport dedup_head, number_in_lane
+from tenure._store.compiled cimport dedup_head, number_in_lane
 
 # Spreads the ids of this process's private sessions: seat n has the id `incarnation` + n * SPREAD.
 cdef uint64_t SPREAD = <uint64_t>0x9E3779B97F4A7C15
 
 
 cdef bint numbers_assign(RequestNumbers* all, RequestNumber* one, bint may_block) noexcept nogil:
+    """Gives a request its number. Returns False if out of memory."""
     if may_block:
         if all.free_seats.size == 0:
             if not all.free_seats.reserve(all.seats + 1):   # so that `numbers_end` never allocates
@@ -30,6 +31,7 @@ cdef bint numbers_assign(RequestNumbers* all, RequestNumber* one, bint may_block
 
 
 cdef void numbers_end(RequestNumbers* all, RequestNumber* one) noexcept nogil:
+    """Call when a request that has a number has ended."""
     if one.seat:
         all.free_seats.push(one.seat)
         return
@@ -46,6 +48,9 @@ cdef void numbers_end(RequestNumbers* all, RequestNumber* one) noexcept nogil:
 cdef uint32_t numbers_write_head(
         const RequestNumbers* all, const RequestNumber* one, uint64_t incarnation, uint64_t lane, bint is_repetition, char* into
 ) noexcept nogil:
+    """Writes the request's deduplication header, of at most MAX_HEAD_BYTES, and returns its size. `incarnation`
+    identifies this process. Requests with the same `lane` keep their order.
+    """
     if one.seat:
         return dedup_head(into, incarnation + one.seat * SPREAD, one.value, one.value, is_repetition)
     return dedup_head(into, ~incarnation, number_in_lane(one.value, lane), number_in_lane(all.oldest.value, 0), is_repetition)

@@ -1,6 +1,6 @@
-"""Makes a leader with a Python state machine send its state, where its log would give a peer another. Loop thread only."""
+# Makes a leader with a Python state machine send its state, where its log would give a peer another. Loop thread only.
 
-from tenure._host.state.member_state cimport Member
+from tenure._host.state.compiled cimport Member
 from tenure._raft.types cimport Message
 
 # Call for each message before it is sent. Returns True if it must be dropped, because the peer is to get a later snapshot.

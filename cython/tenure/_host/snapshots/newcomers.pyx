@@ -12,11 +12,9 @@ the peer gets the entries.
 
 from libc.stdint cimport uint64_t
 
-from tenure._host.machines.code_notes cimport has_code_changed
-from tenure._host.state.member_state cimport Member
-from tenure._raft.log cimport log_term
-from tenure._raft.raft cimport raft_note_snapshot
-from tenure._raft.replication cimport is_voter
+from tenure._host.machines.compiled cimport has_code_changed
+from tenure._host.state.compiled cimport Member
+from tenure._raft.compiled cimport is_voter, log_term, raft_note_snapshot
 from tenure._raft.types cimport MSG_APP, MSG_SNAP, Message
 
 

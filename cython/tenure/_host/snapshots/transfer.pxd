@@ -1,9 +1,9 @@
-"""Sends snapshots to lagging members, and receives them. Loop thread only."""
+# Sends snapshots to lagging members, and receives them. Loop thread only.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._host.state.member_state cimport Member
-from tenure._host.workers.snapshotter cimport SnapshotJob
+from tenure._host.state.compiled cimport Member
+from tenure._host.workers.compiled cimport SnapshotJob
 from tenure._raft.types cimport Message, Snapshot
 
 cdef enum:

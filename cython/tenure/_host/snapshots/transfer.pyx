@@ -25,25 +25,19 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free, malloc
 from libc.string cimport memcpy, memset
 
-from tenure._core.state_machine cimport MACHINE_OK
+from tenure._core.compiled cimport MACHINE_OK
 from tenure._core.vec cimport Vec
-from tenure._host.snapshots.scheduling cimport (
-    snapshots_count_failure, snapshots_forget, snapshots_is_harmless, snapshots_note_damage,
-)
+from tenure._host.state.compiled cimport Download, Member, SnapshotPeer, Transfer
 from tenure._host.state.gauges cimport gauge_add, gauge_set
-from tenure._host.state.member_state cimport Download, Member, SnapshotPeer, Transfer
-from tenure._host.workers.snapshotter cimport (
+from tenure._host.workers.compiled cimport (
     JOB_DISCARD, JOB_FORGET, JOB_RESUME, JOB_SERVE, JOB_STORE, SNAPSHOT_STOPPED, SnapshotJob, snapshot_job_free,
     snapshotter_push,
 )
-from tenure._net.transport cimport PeerStatistics, transport_send_data, transport_statistics
-from tenure._raft.log cimport log_matches
-from tenure._raft.progress cimport progress_of
-from tenure._raft.raft cimport raft_report_snapshot, raft_step
+from tenure._net.compiled cimport PeerStatistics, transport_send_data, transport_statistics
+from tenure._raft.compiled cimport log_matches, progress_of, raft_report_snapshot, raft_step
 from tenure._raft.state cimport SNAPSHOT, Progress
 from tenure._raft.types cimport LEADER, OK, Message, Snapshot
-from tenure._storage.error cimport STORAGE_CORRUPT, STORAGE_IO, STORAGE_OK
-from tenure._storage.snapshot_file cimport SnapshotBytes
+from tenure._storage.compiled cimport STORAGE_CORRUPT, STORAGE_IO, STORAGE_OK, SnapshotBytes
 
 cdef enum:
     CHUNK_BYTES = 256 << 10

@@ -1,14 +1,13 @@
-"""Detects a leader whose disk is slower than its followers', so that the leader can transfer its leadership.
-
-A leader answers a write only once its own disk has the entry, so a slow disk delays every client. The check for a
-stalled disk (hazard H26) misses a disk that is only sometimes slow. So the leader adds up the time during which a
-majority of the voters, not counting itself, had entries that its own disk lacked. The sum decays while the disk keeps
-up. Above a threshold, the leader hands over.
-
-Only the loop thread calls this module, which allocates no memory.
-
-H26 is a hazard in docs/internals/lease-safety.md: a leader whose disk has stalled keeps sending heartbeats.
-"""
+# Detects a leader whose disk is slower than its followers', so that the leader can transfer its leadership.
+#
+# A leader answers a write only once its own disk has the entry, so a slow disk delays every client. The check for a
+# stalled disk (hazard H26) misses a disk that is only sometimes slow. So the leader adds up the time during which a
+# majority of the voters, not counting itself, had entries that its own disk lacked. The sum decays while the disk keeps
+# up. Above a threshold, the leader hands over.
+#
+# Only the loop thread calls this module, which allocates no memory.
+#
+# H26 is a hazard in docs/internals/lease-safety.md: a leader whose disk has stalled keeps sending heartbeats.
 
 from libc.stdint cimport int64_t, uint64_t
 

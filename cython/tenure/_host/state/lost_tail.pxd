@@ -1,11 +1,10 @@
-"""Whether a member may start although its log ends before the mark (_storage/mark.pyx). The opening thread only."""
+# Whether a member may start although its log ends before the mark (_storage/mark.pyx). The opening thread only.
 
 from libc.stdint cimport uint64_t
 
 from tenure._core.vec cimport Vec
 from tenure._raft.types cimport Configuration
-from tenure._storage.directory cimport Directory
-from tenure._storage.wal_state cimport RecoveredGroup, Wal
+from tenure._storage.compiled cimport Directory, RecoveredGroup, Wal
 
 cdef struct BaseConfiguration:
     # What the file `members` records: the configuration at `index`. It does not follow later changes.

@@ -1,34 +1,23 @@
-"""The structs of a group's replica on this host, and its outcome and event codes. `member.pxd` has the functions.
-
-The *machine* is the member's state machine. A *skip entry* is a log entry that makes all members skip a command for which a
-Python machine raised an exception (`skipped_commands.pyx`). A *generation* of a Python machine begins with each restore of
-a snapshot, and voids the earlier batches. *Gauges* are the numbers that a member publishes to other threads (`gauges.pxd`).
-A *grant* is the leader's permission for a follower to read locally. The *group's time* is the clock that the members share
-for TTLs and timeouts (`_raft/group_time.pyx`). The *lease clock* is the local monotonic clock that keeps running during a
-suspension.
-"""
+# The structs of a group's replica on this host, and its outcome and event codes. `member.pxd` has the functions.
+#
+# The *machine* is the member's state machine. A *skip entry* is a log entry that makes all members skip a command for which a
+# Python machine raised an exception (`skipped_commands.pyx`). A *generation* of a Python machine begins with each restore of
+# a snapshot, and voids the earlier batches. *Gauges* are the numbers that a member publishes to other threads (`gauges.pxd`).
+# A *grant* is the leader's permission for a follower to read locally. The *group's time* is the clock that the members share
+# for TTLs and timeouts (`_raft/group_time.pyx`). The *lease clock* is the local monotonic clock that keeps running during a
+# suspension.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
-from tenure._core.applied_index cimport AppliedWord
 from tenure._core.blob cimport Blob
-from tenure._core.lease cimport LeaseWord
-from tenure._core.queue cimport Queue
-from tenure._core.state_machine cimport StateMachine
+from tenure._core.compiled cimport AppliedWord, LeaseWord, Queue, StateMachine, Wakeup
 from tenure._core.vec cimport Vec
-from tenure._core.wakeup cimport Wakeup
-from tenure._host.state.disk_lag cimport DiskLag
 from tenure._host.state.gauges cimport MemberGauges
-from tenure._host.state.roster cimport Roster
-from tenure._host.state.timings cimport History
-from tenure._host.state.waiter cimport Caller
-from tenure._host.workers.log_writer cimport Writer
-from tenure._host.workers.snapshotter cimport SnapshotJob, Snapshotter
-from tenure._net.transport cimport Transport
+from tenure._host.workers.compiled cimport SnapshotJob, Snapshotter, Writer
+from tenure._net.compiled cimport Transport
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport Entry, Message, Snapshot
-from tenure._storage.error cimport StorageError
-from tenure._storage.snapshot_file cimport SnapshotBytes
+from tenure._storage.compiled cimport SnapshotBytes, StorageError
 
 cdef enum Outcome:
     # The result of a request, or the reason why a member failed. Values below 100 are a `Code` of `_raft.types`.

@@ -1,7 +1,6 @@
-"""The roster: the addresses of a cluster's members as one host knows them. Loop thread only, once the loop runs.
-
-A member's *start counter* increases with each start of that member, so it orders the addresses that the member announces.
-"""
+# The roster: the addresses of a cluster's members as one host knows them. Loop thread only, once the loop runs.
+#
+# A member's *start counter* increases with each start of that member, so it orders the addresses that the member announces.
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 

@@ -20,8 +20,8 @@ roster does not decide membership; the configuration does.
 from libc.stdint cimport int32_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
-from tenure._net.resolver cimport NAME_BYTES
-from tenure._raft.conf_change cimport conf_change_decode
+from tenure._net.compiled cimport NAME_BYTES
+from tenure._raft.compiled cimport conf_change_decode
 from tenure._raft.types cimport CHANGE_REMOVE, OK, ConfChange, MemberChange
 
 cdef enum:

@@ -1,8 +1,7 @@
-"""What a member remembers for operators: how long its work took, and the last *lapses* (periods without a lease).
-
-The loop thread records; any thread may ask for a report. No decision depends on anything here, and a lease read never
-touches it. Times are readings of the lease clock, which is monotonic and keeps running during a suspension.
-"""
+# What a member remembers for operators: how long its work took, and the last *lapses* (periods without a lease).
+#
+# The loop thread records; any thread may ask for a report. No decision depends on anything here, and a lease read never
+# touches it. Times are readings of the lease clock, which is monotonic and keeps running during a suspension.
 
 from libc.stdint cimport int64_t, uint64_t
 

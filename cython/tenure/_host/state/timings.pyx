@@ -8,7 +8,7 @@ A leader that crashes takes its records with it. So the next leader also records
 from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memset
 
-from tenure._core.lease cimport lease_expiry_ns
+from tenure._core.compiled cimport lease_expiry_ns
 from tenure._host.state.gauges cimport MemberGauges, gauge_add, gauge_get, gauge_set, gauges_copy
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport CANDIDATE, LEADER, OK

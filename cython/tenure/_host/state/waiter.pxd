@@ -1,14 +1,12 @@
-"""Waiters and completions, which deliver an operation's outcome to its caller exactly once.
-
-The caller's *phase* records whether the operation has begun, and whether the caller has given up; see `waiter.pyx`.
-"""
+# Waiters and completions, which deliver an operation's outcome to its caller exactly once.
+#
+# The caller's *phase* records whether the operation has begun, and whether the caller has given up; see `waiter.pyx`.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
 from tenure._core.blob cimport Blob
-from tenure._core.queue cimport Queue
-from tenure._core.wakeup cimport LoopWakeup
+from tenure._core.compiled cimport LoopWakeup, Queue
 
 
 cdef extern from "tenure/_host/state/waiter.hpp" namespace "tenure" nogil:

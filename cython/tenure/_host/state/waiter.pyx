@@ -14,9 +14,8 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release
 
 from tenure._core.blob cimport Blob, blob_release
+from tenure._core.compiled cimport PUSHED, loop_wakeup_close, loop_wakeup_notify, queue_free, queue_pop_batch, queue_push
 from tenure._core.posix cimport EINTR, ETIMEDOUT, futex_wait, futex_wake_all
-from tenure._core.queue cimport PUSHED, queue_free, queue_pop_batch, queue_push
-from tenure._core.wakeup cimport loop_wakeup_close, loop_wakeup_notify
 
 
 cdef extern from "tenure/_host/state/waiter.hpp" namespace "tenure" nogil:

@@ -1,16 +1,14 @@
-"""The log writer: the one thread of a host that waits for the disk.
-
-A *job* is one write that the loop asks for. Most jobs come from a *Ready*, one batch of work from the Raft core.
-"""
+# The log writer: the one thread of a host that waits for the disk.
+#
+# A *job* is one write that the loop asks for. Most jobs come from a *Ready*, one batch of work from the Raft core.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
+from tenure._core.compiled cimport LoopWakeup
 from tenure._core.vec cimport Vec
-from tenure._core.wakeup cimport LoopWakeup
-from tenure._host.workers.worker cimport Worker
 from tenure._raft.types cimport Entry, HardState, Snapshot
-from tenure._storage.wal cimport Wal
+from tenure._storage.compiled cimport Wal
 
 cdef enum:
     # The most write jobs in flight, for all groups together. Also the capacity of the queues to and from the writer.

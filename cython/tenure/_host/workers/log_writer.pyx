@@ -10,15 +10,13 @@ from libc.stdint cimport int64_t, uint32_t
 from libc.stdlib cimport free
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_order_release
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
-from tenure._core.wakeup cimport LoopWakeup, loop_wakeup_notify, wakeup_notify, wakeup_wait
-from tenure._host.workers.worker cimport Worker, worker_start, worker_stop, worker_take_done
+from tenure._core.compiled cimport (
+    PUSHED, LoopWakeup, clock_monotonic_ns, loop_wakeup_notify, queue_pop_batch, queue_push, wakeup_notify, wakeup_wait,
+)
 from tenure._raft.types cimport entries_release
-from tenure._storage.error cimport STORAGE_OK
-from tenure._storage.file_seam cimport file_await_descriptors
-from tenure._storage.wal cimport (
-    Wal, wal_add, wal_add_snapshot, wal_check_name, wal_error, wal_flush, wal_segments, wal_sync_mark,
+from tenure._storage.compiled cimport (
+    STORAGE_OK, Wal, file_await_descriptors, wal_add, wal_add_snapshot, wal_check_name, wal_error, wal_flush, wal_segments,
+    wal_sync_mark,
 )
 
 cdef enum:

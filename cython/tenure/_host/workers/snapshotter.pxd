@@ -1,19 +1,14 @@
-"""A host's snapshot thread. It reads and writes snapshot files, and does other small jobs that may wait for a disk.
-
-A *dump* is a state machine's frozen state, which is read out as bytes. A *load* is a state that is built from such bytes,
-apart from the machine's live state (_core/state_machine.pxd). The *loop* is the host's event loop, which queues the jobs.
-"""
+# A host's snapshot thread. It reads and writes snapshot files, and does other small jobs that may wait for a disk.
+#
+# A *dump* is a state machine's frozen state, which is read out as bytes. A *load* is a state that is built from such bytes,
+# apart from the machine's live state (_core/state_machine.pxd). The *loop* is the host's event loop, which queues the jobs.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
-from tenure._core.state_machine cimport StateMachine
+from tenure._core.compiled cimport LoopWakeup, StateMachine
 from tenure._core.vec cimport Vec
-from tenure._core.wakeup cimport LoopWakeup
-from tenure._host.workers.worker cimport Worker
 from tenure._raft.types cimport Snapshot
-from tenure._storage.directory cimport Directory
-from tenure._storage.error cimport StorageError
-from tenure._storage.snapshot_file cimport SnapshotBytes
+from tenure._storage.compiled cimport Directory, SnapshotBytes, StorageError
 
 cdef enum:
     SNAPSHOT_STOPPED = 299      # a value of `SnapshotJob.code`: the host stopped before the job was done

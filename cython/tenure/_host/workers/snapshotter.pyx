@@ -22,24 +22,19 @@ from libc.stdlib cimport free
 from libc.string cimport memset
 from libcpp.atomic cimport memory_order_acquire
 
-from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
-from tenure._core.state_machine cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK
+from tenure._core.compiled cimport (
+    MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK, PUSHED, LoopWakeup, clock_monotonic_ns, clock_now_ns,
+    loop_wakeup_notify, queue_pop_batch, queue_push, wakeup_notify, wakeup_wait,
+)
 from tenure._core.vec cimport Vec
-from tenure._core.wakeup cimport LoopWakeup, loop_wakeup_notify, wakeup_notify, wakeup_wait
-from tenure._host.workers.worker cimport Worker, worker_start, worker_stop, worker_take_done
-from tenure._storage.directory cimport Directory, directory_identify
-from tenure._storage.error cimport (
-    STORAGE_CORRUPT, STORAGE_MEMORY, STORAGE_MISUSE, STORAGE_OK, StorageError, storage_code_of,
+from tenure._storage.compiled cimport (
+    STORAGE_CORRUPT, STORAGE_MEMORY, STORAGE_MISUSE, STORAGE_OK, Directory, ReceivedName, SnapshotBytes, SnapshotName,
+    SnapshotSink, SnapshotSource, StorageError, directory_identify, file_await_descriptors, snapshot_append,
+    snapshot_append_raw, snapshot_bytes, snapshot_check, snapshot_create, snapshot_drop_received, snapshot_finish,
+    snapshot_list_received, snapshot_open, snapshot_open_received, snapshot_publish, snapshot_read, snapshot_read_raw,
+    snapshot_receive, snapshot_remove_below, snapshot_sink_close, snapshot_sink_keep, snapshot_source_close, storage_code_of,
+    time_note_write,
 )
-from tenure._storage.file_seam cimport file_await_descriptors
-from tenure._storage.snapshot_file cimport (
-    ReceivedName, SnapshotBytes, SnapshotName, SnapshotSink, SnapshotSource, snapshot_append, snapshot_append_raw,
-    snapshot_bytes, snapshot_check, snapshot_create, snapshot_drop_received, snapshot_finish, snapshot_list_received,
-    snapshot_open, snapshot_open_received, snapshot_publish, snapshot_read, snapshot_read_raw, snapshot_receive,
-    snapshot_remove_below, snapshot_sink_close, snapshot_sink_keep, snapshot_source_close,
-)
-from tenure._storage.time_note cimport time_note_write
 
 cdef enum:
     # The most jobs in flight, so that the `done` queue never overflows. Only jobs that return to the loop count.

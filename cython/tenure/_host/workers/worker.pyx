@@ -2,13 +2,13 @@
 
 from libcpp.atomic cimport memory_order_release
 
+from tenure._core.compiled cimport LoopWakeup, queue_free, queue_open, queue_pop_batch, wakeup_notify
 from tenure._core.posix cimport pthread_join, thread_start
-from tenure._core.queue cimport queue_free, queue_open, queue_pop_batch
-from tenure._core.wakeup cimport LoopWakeup, wakeup_notify
 
 
 cdef bint worker_start(
         Worker* worker, LoopWakeup* loop, const char* name, size_t max_todo, size_t max_done, WorkerBody body) noexcept nogil:
+    """Opens the queues and starts the thread. Returns False if out of memory or threads; the queues are freed then."""
     worker.loop = loop
     if queue_open(&worker.todo, max_todo) and queue_open(&worker.done, max_done):
         if thread_start(&worker.thread, name, 0, body, worker) == 0:
@@ -25,6 +25,7 @@ cdef size_t worker_take_done(Worker* worker, void** jobs, size_t limit) noexcept
 
 
 cdef void worker_stop(Worker* worker, FreeJob free_job) noexcept nogil:
+    """Asks the thread to end, joins it, and frees the queues with the jobs that are left in them."""
     cdef void* job
     # release: pairs with the worker's acquire load of `stopping`, after which it sees all jobs that were pushed before
     worker.stopping.store(1, memory_order_release)

@@ -1,19 +1,16 @@
 """BITFIELD and BITFIELD_RO: get, set and increment integers of any width at any bit offset of a string."""
 
-from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t, uint8_t
+from libc.stdint cimport UINT64_MAX, int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_BITMAP, Call, changed, find_typed, is_word, parse_integer,
-    peek_key, read_typed, reply_array, reply_error, reply_integer, reply_nil, reply_syntax, string_of, take_integer,
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_BITMAP, Call, changed, declare, find_typed, is_word,
+    parse_integer, peek_key, read_typed, reply_array, reply_error, reply_integer, reply_nil, reply_syntax, string_of,
+    take_integer,
 )
-from tenure._redis.commands.bits cimport bit_at
-from tenure._redis.table cimport declare
-from tenure._store.state.changes cimport MAX_VALUE
-from tenure._store.state.effects cimport splice_string
-from tenure._store.state.elements cimport TYPE_STRING
-from tenure._store.tree.node cimport Item, Key
+from tenure._store.state.compiled cimport MAX_VALUE, TYPE_STRING, splice_string
+from tenure._store.tree.compiled cimport Item, Key
 
 
 cdef extern from *:

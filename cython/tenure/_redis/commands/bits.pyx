@@ -1,18 +1,15 @@
 """Bit commands on strings. Bit 0 is the highest bit of the first byte, and bits past the end are 0."""
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_BITMAP, Call, changed, find_typed, is_word, parse_integer,
-    read_typed, reply_error, reply_integer, reply_syntax, string_of, take_integer,
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_BITMAP, Call, changed, declare, find_typed, is_word,
+    parse_integer, read_typed, reply_error, reply_integer, reply_syntax, string_of, take_integer,
 )
-from tenure._redis.table cimport declare
-from tenure._store.state.changes cimport MAX_VALUE
-from tenure._store.state.effects cimport NEVER, drop_key, may_have, put_string, splice_string
-from tenure._store.state.elements cimport TYPE_STRING
-from tenure._store.tree.node cimport Item, Key
+from tenure._store.state.compiled cimport MAX_VALUE, NEVER, TYPE_STRING, drop_key, may_have, put_string, splice_string
+from tenure._store.tree.compiled cimport Item, Key
 
 
 cdef extern from *:

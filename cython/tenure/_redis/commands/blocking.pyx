@@ -3,15 +3,13 @@
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport strlen
 
-from tenure._redis.blocked cimport still_lacks, take_timeout, wait_for
-from tenure._redis.call cimport (
+from tenure._redis.compiled cimport (
     FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_LIST,
-    GROUP_SORTED_SET, Call, find_typed, is_word, parse_integer, reply_array, reply_bulk, reply_nil, reply_nil_array,
-    reply_syntax,
+    GROUP_SORTED_SET, Call, command_of, declare, find_typed, is_word, parse_integer, reply_array, reply_bulk, reply_nil,
+    reply_nil_array, reply_syntax, still_lacks, take_timeout, wait_for,
 )
-from tenure._redis.table cimport command_of, declare
-from tenure._store.state.elements cimport TYPE_LIST, TYPE_SORTED_SET, Type
-from tenure._store.tree.node cimport Key
+from tenure._store.state.compiled cimport TYPE_LIST, TYPE_SORTED_SET, Type
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     ARRAY_OF_TWO_BYTES = 4      # "*2\r\n"

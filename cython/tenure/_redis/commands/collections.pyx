@@ -5,24 +5,20 @@ from libc.stdlib cimport free
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    MAX_REPLY, Call, changed, find_typed, is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_integer,
-    reply_nil, reply_syntax, take_integer,
+from tenure._redis.compiled cimport (
+    MAX_REPLY, Call, changed, find_typed, is_word, parse_integer, random_below, reply_array, reply_bulk, reply_error,
+    reply_integer, reply_nil, reply_syntax, sample_ranks, take_integer,
 )
-from tenure._redis.commands.live_fields cimport (
-    LiveFields, field_to_write, is_listing_faster, list_live_fields, live_field_at, live_fields_of,
-)
-from tenure._redis.encodings.scored cimport member_of, reply_scored, score_of
-from tenure._redis.random cimport random_below, sample_ranks
-from tenure._store.state.effects cimport drop_element, key_find
-from tenure._store.state.elements cimport TYPE_SORTED_SET, Element
-from tenure._store.tree.node cimport Item
+from tenure._redis.encodings.compiled cimport member_of, reply_scored, score_of
+from tenure._store.state.compiled cimport TYPE_SORTED_SET, Element, Type, drop_element, key_find
+from tenure._store.tree.compiled cimport Item
 
 cdef enum:
     EMPTY_ELEMENT_BYTES = 6     # "$0\r\n\r\n"
 
 
 cdef bint reply_can_hold(Call* c, uint64_t count) noexcept nogil:
+    """Whether `count` empty elements would fit into one reply. If not, replies with an error."""
     if count <= MAX_REPLY // EMPTY_ELEMENT_BYTES:
         return True
     reply_error(c, b"ERR the reply would be too large: ask for less at once")
@@ -30,6 +26,7 @@ cdef bint reply_can_hold(Call* c, uint64_t count) noexcept nogil:
 
 
 cdef void reply_elements_count(Call* c, Type type) noexcept nogil:
+    """HLEN, SCARD, ZCARD."""
     cdef bint refused
     cdef const Item* item = find_typed(c, c.arguments[1], type, &refused)
     if not refused:
@@ -37,6 +34,7 @@ cdef void reply_elements_count(Call* c, Type type) noexcept nogil:
 
 
 cdef void remove_elements(Call* c, Type type) noexcept nogil:
+    """HDEL, SREM, ZREM: key element [element ...]."""
     cdef bint refused
     cdef Element element
     cdef const Item* item = find_typed(c, c.arguments[1], type, &refused)
@@ -85,6 +83,7 @@ cdef void reply_sample(Call* c, const LiveFields* live, uint64_t count, bint rep
 
 
 cdef void reply_random_elements(Call* c, Type type, const char* with_values) noexcept nogil:
+    """HRANDFIELD, ZRANDMEMBER: key [count [`with_values`]]. Replies with random elements, optionally with their values."""
     cdef bint refused, values = c.count == 4
     cdef Item* item
     cdef int64_t count = 0
@@ -114,6 +113,9 @@ cdef void reply_random_elements(Call* c, Type type, const char* with_values) noe
 
 
 cdef uint32_t take_multi_pop(Call* c, const char* one, const char* other, int64_t* count) noexcept nogil:
+    """Parses the arguments of LMPOP and ZMPOP: numkeys key [key ...] `one`|`other` [COUNT count]. Returns the position
+    of `one` or `other`, which follows the last key. After replying with an error, returns 0.
+    """
     cdef int64_t keys
     cdef uint32_t word
     count[0] = 1

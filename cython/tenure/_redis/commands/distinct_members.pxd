@@ -1,13 +1,12 @@
-"""A hash table that numbers the distinct members of a union, in the order in which they first occur.
+# A hash table that numbers the distinct members of a union, in the order in which they first occur.
+#
+# The hash function has random secrets, so a client cannot choose members that make a union slow. No result depends on the
+# secrets.
 
-The hash function has random secrets, so a client cannot choose members that make a union slow. No result depends on the
-secrets.
-"""
-
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 cdef struct Distinct:
     Vec[Key] members            # indexed by number; the keys point to the caller's bytes
@@ -15,8 +14,3 @@ cdef struct Distinct:
     Vec[uint64_t] slots
     uint64_t seed
     uint64_t factor
-
-cdef void distinct_init(Distinct* d) noexcept nogil
-# Returns the member's number. A new member is added with the next number. Returns -1 without memory.
-cdef int64_t distinct_number(Distinct* d, Key member) noexcept nogil
-cdef void distinct_release(Distinct* d) noexcept nogil

@@ -3,8 +3,8 @@
 from libc.stdint cimport UINT32_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from tenure._redis.random cimport random_below
-from tenure._store.tree.tree cimport keys_equal
+from tenure._redis.compiled cimport random_below
+from tenure._store.tree.compiled cimport keys_equal
 
 cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
     uint64_t folded(uint64_t a, uint64_t b) noexcept
@@ -53,6 +53,7 @@ cdef bint double_slots(Distinct* d) noexcept nogil:
 
 
 cdef int64_t distinct_number(Distinct* d, Key member) noexcept nogil:
+    """Returns the member's number. A new member is added with the next number. Returns -1 without memory."""
     cdef uint64_t hash = member_hash(d, member)
     cdef uint32_t number
     cdef size_t at

@@ -5,39 +5,25 @@ from libc.stdint cimport INT32_MAX, INT64_MAX, UINT64_MAX, int64_t, uint32_t, ui
 from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, changed, date_of_time, encode_integer, find_key,
-    is_word, parse_float, reply_bulk, reply_error, reply_nil, reply_ok, reply_syntax, take_integer, time_of_date,
+from tenure._redis.compiled cimport (
+    FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, changed, date_of_time, declare, encode_integer,
+    find_key, is_word, parse_float, reply_bulk, reply_error, reply_nil, reply_ok, reply_syntax, take_integer, time_of_date,
 )
-from tenure._redis.commands.field_expiry cimport latest_field_date, may_expire_fields
-from tenure._redis.commands.lists cimport push_one
-from tenure._redis.commands.live_fields cimport LiveFields, list_live_fields, live_fields_of
-from tenure._redis.encodings.listpacks cimport ListpackItem, listpack_begin, listpack_bytes, listpack_next, listpack_number
-from tenure._redis.encodings.rdb cimport (
+from tenure._redis.encodings.compiled cimport (
     FIRST_VALKEY_VERSION, FOOT_BYTES, PAYLOAD_VERSION, TIMED_HASH_VERSION, VALUE_HASH, VALUE_HASH_PACKED, VALUE_INTEGERS,
     VALUE_LIST, VALUE_LIST_PACKED, VALUE_SCORES, VALUE_SCORES_PACKED, VALUE_SET, VALUE_SET_PACKED, VALUE_STREAM,
     VALUE_STREAM_2, VALUE_STREAM_3, VALUE_STREAM_4, VALUE_STREAM_5, VALUE_STRING, VALUE_TIMED_HASH, VALUE_TIMED_HASH_PACKED,
-    VALUE_VALKEY_TIMED_HASH, Reading, Value, Writing, checksum, payload_version, read_length, read_little, read_string,
-    reading_begin, reading_release, write_bytes, write_length, write_string,
+    VALUE_VALKEY_TIMED_HASH, ListpackItem, Reading, Stream, Value, Writing, checksum, listpack_begin, listpack_bytes,
+    listpack_next, listpack_number, member_of, payload_version, put_scored, read_length, read_little, read_stream_dump,
+    read_string, reading_begin, reading_release, score_of, stream_open, stream_write, write_bytes, write_length,
+    write_string,
 )
-from tenure._redis.encodings.rdb_streams cimport read_stream_dump, stream_write
-from tenure._redis.encodings.scored cimport member_of, put_scored, score_of
-from tenure._redis.encodings.stream_records cimport Stream, stream_open
-from tenure._redis.table cimport declare
-from tenure._store.state.effects cimport NEVER, drop_key, put_element, put_string, set_end, set_field_end
-from tenure._store.state.elements cimport (
-    TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, Element, Walk, elements_count, value_bytes,
-    walk_element, walk_first, walk_next, walk_select,
+from tenure._store.state.compiled cimport (
+    MAX_FREQUENCY, NEVER, TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, Element, Walk, drop_key,
+    elements_count, end_of_member, field_end, put_element, put_string, set_end, set_field_end, take_reads, use_hash,
+    uses_set, value_bytes, walk_element, walk_first, walk_next, walk_select,
 )
-from tenure._store.state.eviction cimport take_reads
-from tenure._store.state.field_ends cimport end_of_member, field_end
-from tenure._store.state.read_log cimport use_hash
-from tenure._store.state.uses cimport MAX_FREQUENCY, uses_set
-from tenure._store.tree.node cimport Item, Key
-
-cdef Key NOTHING
-NOTHING.bytes = b""
-NOTHING.size = 0
+from tenure._store.tree.compiled cimport Item, Key
 
 
 # ------------------------------------------------------------------------------------------------------------- writing
@@ -211,7 +197,7 @@ cdef bint read_plain(Reading* r, Restoring* t, Value kind) noexcept nogil:
         elif kind == VALUE_HASH:
             fits = put_one(t, TYPE_HASH, one, read_string(r))
         else:
-            fits = put_one(t, TYPE_LIST if kind == VALUE_LIST else TYPE_SET, one, NOTHING)
+            fits = put_one(t, TYPE_LIST if kind == VALUE_LIST else TYPE_SET, one, Key(b"", 0))
         count -= 1
     return fits
 
@@ -229,7 +215,7 @@ cdef bint read_integers(Reading* r, Restoring* t) noexcept nogil:
     one.bytes = text
     while fits and count and not all.bad:
         one.size = encode_integer(<int64_t>(read_little(&all, width) << (64 - 8 * width)) >> (64 - 8 * width), text)
-        fits = all.bad or put_one(t, TYPE_SET, one, NOTHING)
+        fits = all.bad or put_one(t, TYPE_SET, one, Key(b"", 0))
         count -= 1
     r.bad = r.bad or all.bad
     return fits
@@ -245,7 +231,7 @@ cdef bint read_listpack(Reading* r, Restoring* t, Value kind) noexcept nogil:
     while fits and listpack_next(&all, &item):
         one = listpack_bytes(&item)
         if kind == VALUE_LIST_PACKED or kind == VALUE_SET_PACKED:
-            fits = put_one(t, TYPE_LIST if kind == VALUE_LIST_PACKED else TYPE_SET, one, NOTHING)
+            fits = put_one(t, TYPE_LIST if kind == VALUE_LIST_PACKED else TYPE_SET, one, Key(b"", 0))
         elif not listpack_next(&all, &other):
             all.bad = True
         elif kind == VALUE_HASH_PACKED:
@@ -266,7 +252,7 @@ cdef bint read_list_nodes(Reading* r, Restoring* t) noexcept nogil:
     while fits and count and not r.bad:
         form = read_length(r)
         if form == 1:           # a plain node, which holds one large element
-            fits = put_one(t, TYPE_LIST, read_string(r), NOTHING)
+            fits = put_one(t, TYPE_LIST, read_string(r), Key(b"", 0))
         elif form == 2:
             fits = read_listpack(r, t, VALUE_LIST_PACKED)
         else:

@@ -3,10 +3,9 @@
 from libc.stdint cimport INT64_MAX, int64_t
 from libc.stdio cimport snprintf
 
-from tenure._redis.call cimport changed, is_word, reply_error, take_integer, time_of_date
-from tenure._redis.keyspace_events cimport announce
-from tenure._store.state.effects cimport drop_key, set_end
-from tenure._store.state.keyspace_events cimport NOTIFY_GENERIC
+from tenure._redis.compiled cimport Call, announce, changed, is_word, reply_error, take_integer, time_of_date
+from tenure._store.state.compiled cimport NOTIFY_GENERIC, drop_key, set_end
+from tenure._store.tree.compiled cimport Key
 
 
 cdef ExpiryWord expiry_word(Key word) noexcept nogil:
@@ -26,6 +25,9 @@ cdef void reply_invalid_expire(Call* c) noexcept nogil:
 
 
 cdef bint take_end(Call* c, ExpiryWord word, Key argument, int64_t* end_ms) noexcept nogil:
+    """Converts the argument of an expiry option, which must be positive, to an expiry in the group's time. If the
+    argument is invalid, replies with an error and returns False.
+    """
     cdef int64_t value
     if not take_integer(c, argument, &value):
         return False
@@ -46,6 +48,7 @@ cdef bint take_end(Call* c, ExpiryWord word, Key argument, int64_t* end_ms) noex
 
 
 cdef bint expire_at(Call* c, Key key, int64_t end_ms) noexcept nogil:
+    """Sets the expiry of an existing key, or deletes the key if `end_ms` has passed. Returns False if the store is full."""
     if end_ms <= c.now_ms:
         return changed(c, drop_key(&c.store.head, c.database, key))
     if changed(c, set_end(&c.store.head, c.database, key, end_ms)):

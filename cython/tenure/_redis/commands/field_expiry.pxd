@@ -1,12 +1,7 @@
-"""The limits on the TTLs of hash fields, for use by other command modules."""
+# The limits on the TTLs of hash fields, for use by other command modules.
 
 from libc.stdint cimport int64_t
-
-from tenure._redis.call cimport Call
 
 cdef inline int64_t latest_field_date() noexcept nogil:
     """Redis keeps a field's expiry in 46 bits of milliseconds, and refuses later ones."""
     return (<int64_t>1 << 46) - 1
-
-# Whether the group's level allows TTLs on hash fields. If not, replies with an error.
-cdef bint may_expire_fields(Call* c) noexcept nogil

@@ -4,22 +4,16 @@ from libc.stdint cimport INT32_MAX, uint32_t
 from libc.stdio cimport snprintf
 from libc.string cimport memset
 
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HASH, changed, date_of_time, find_typed, is_word,
-    parse_integer, read_typed, reply_array, reply_bulk, reply_error, reply_integer, reply_nil, take_integer, time_of_date,
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HASH, Call, announce, announce_changes, changed,
+    date_of_time, declare, find_typed, is_word, parse_integer, read_typed, reply_array, reply_bulk, reply_error,
+    reply_integer, reply_nil, take_integer, time_of_date,
 )
-from tenure._redis.commands.expiry cimport (
-    EXPIRY_EX, EXPIRY_EXAT, EXPIRY_NONE, EXPIRY_PX, EXPIRY_PXAT, ExpiryWord, expiry_word, reply_invalid_expire,
+from tenure._store.state.compiled cimport (
+    EFFECT_FIELD_END, NEVER, NOTIFY_HASH, TYPE_HASH, Element, drop_element, field_end, field_ends_find, key_find,
+    put_element, set_field_end,
 )
-from tenure._redis.commands.live_fields cimport field_to_write, peek_field
-from tenure._redis.keyspace_events cimport announce, announce_changes
-from tenure._redis.table cimport declare
-from tenure._store.state.changes cimport EFFECT_FIELD_END
-from tenure._store.state.effects cimport NEVER, drop_element, key_find, put_element, set_field_end
-from tenure._store.state.elements cimport TYPE_HASH, Element
-from tenure._store.state.field_ends cimport field_end, field_ends_find
-from tenure._store.state.keyspace_events cimport NOTIFY_HASH
-from tenure._store.tree.node cimport Item, Key
+from tenure._store.tree.compiled cimport Item, Key
 
 cdef enum:
     # The reply codes for one field.
@@ -62,6 +56,7 @@ cdef bint refuse_unknown(Call* c, Key word) noexcept nogil:
 
 
 cdef bint may_expire_fields(Call* c) noexcept nogil:
+    """Whether the group's level allows TTLs on hash fields. If not, replies with an error."""
     return c.store.head.kinds >= EFFECT_FIELD_END or refuse_fields(
         c, b"ERR hash fields get TTLs only once all members have run this version of tenure for upgrade_trial_s: "
         b"upgrade all members, and wait or lower that setting")

@@ -6,35 +6,33 @@
 An interpreter loads a library at its first call of one of the library's functions, and caches the library by its SHA1.
 """
 
-from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memchr, memcmp, memset
 
-from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.compiled cimport clock_monotonic_ns
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport emit_error
-from tenure._redis.call cimport (
+from tenure._net.compiled cimport emit_error
+from tenure._redis.compiled cimport (
     FLAG_GROWS, FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WHILE_PAUSED, FLAG_WRITE,
-    GROUP_SCRIPTING, Call, changed, is_word, reply_array, reply_array_around, reply_bulk, reply_error, reply_integer,
-    reply_map, reply_nil, reply_ok, reply_set, reply_simple, reply_text,
+    GROUP_SCRIPTING, Call, changed, declare, is_word, pattern_fits, pattern_refusal, reply_array, reply_array_around,
+    reply_bulk, reply_error, reply_help, reply_integer, reply_map, reply_nil, reply_ok, reply_set, reply_simple, reply_text,
 )
-from tenure._redis.encodings.rdb cimport (
+from tenure._redis.encodings.compiled cimport (
     FOOT_BYTES, PAYLOAD_VERSION, Reading, Writing, checksum, payload_version, read_bytes, read_string, reading_begin,
-    reading_release, write_bytes, write_string,
+    reading_release, sha1_text, write_bytes, write_string,
 )
-from tenure._redis.encodings.sha1 cimport sha1_text
-from tenure._redis.patterns cimport pattern_fits, pattern_refusal
-from tenure._redis.scripting.lua_commands cimport flag_name, is_plain_name
-from tenure._redis.scripting.lua_interpreter cimport SCRIPT_DECLARED, SHA_BYTES, Interpreter
-from tenure._redis.scripting.lua_sandbox cimport add_script, find_script, give_interpreter
-from tenure._redis.scripting.script_runs cimport interpreter_for, kill_script, run_script, take_keys_count, take_shebang_word
-from tenure._redis.table cimport declare, reply_help
-from tenure._store.state.effects cimport drop_element, drop_key, key_find, put_element
-from tenure._store.state.elements cimport (
-    TYPE_HASH, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next, walk_seek,
+from tenure._redis.scripting.compiled cimport (
+    SCRIPT_DECLARED, SHA_BYTES, Interpreter, add_script, find_script, flag_name, give_interpreter, interpreter_for,
+    is_plain_name, kill_script, run_script, take_keys_count, take_shebang_word,
 )
-from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
-from tenure._store.tree.node cimport OWN_DATABASE, Item, Key
+from tenure._store.state.compiled cimport (
+    TYPE_HASH, Element, Walk, drop_element, drop_key, element_find, elements_count, key_find, put_element, walk_element,
+    walk_first, walk_next, walk_seek,
+)
+from tenure._store.tree.compiled cimport (
+    NUMBER_BYTES, OWN_DATABASE, Item, Key, Reader, put_bytes, put_number, take_bytes, take_number,
+)
 
 cdef enum:
     LIBRARY_SIGN = 245          # precedes each library in a dump
@@ -58,13 +56,6 @@ cdef struct Function:
     Key description
     uint32_t flags
     Key sha
-
-
-cdef inline Key key_of(const char* bytes, size_t size) noexcept nogil:
-    cdef Key key
-    key.bytes = bytes
-    key.size = <uint32_t>size
-    return key
 
 
 cdef inline bint same(Key a, Key b) noexcept nogil:
@@ -433,10 +424,6 @@ cdef void function_kill(Call* c) noexcept nogil:
     kill_script(c, True)
 
 
-cdef void help_(Call* c) noexcept nogil:
-    reply_help(c)
-
-
 # --------------------------------------------------------------------------------------------------------------- dumps
 
 cdef void function_dump(Call* c) noexcept nogil:
@@ -570,14 +557,14 @@ declare(b"function|dump", function_dump, 2, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0
         b"Serialises all libraries.")
 declare(b"function|flush", function_flush, -2, FLAG_WRITE | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Deletes every library.")
-declare(b"function|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0", b"Lists the subcommands.")
+declare(b"function|help", reply_help, 2, FLAG_READ, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0", b"Lists the subcommands.")
 declare(b"function|kill", function_kill, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Kills the running function.")
 declare(b"function|list", list_, -2, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Lists the libraries and their functions.")
-declare(b"function|load", function_load, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
-        b"Loads a library.")
-declare(b"function|restore", function_restore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING,
-        b"7.0.0", b"Loads the libraries of a dump.")
+declare(b"function|load", function_load, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING,
+        b"7.0.0", b"Loads a library.")
+declare(b"function|restore", function_restore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0,
+        GROUP_SCRIPTING, b"7.0.0", b"Loads the libraries of a dump.")
 declare(b"function|stats", stats, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
         b"Counts libraries and functions.")

@@ -5,21 +5,18 @@ from libc.stdio cimport snprintf
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GEO, Call, changed, is_word, parse_float,
+from tenure._redis.compiled cimport (
+    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GEO, Call, changed, declare, is_word, parse_float,
     read_typed, reply_array, reply_bulk, reply_error, reply_integer, reply_nil, reply_nil_array, reply_number, reply_syntax,
     take_float, take_integer,
 )
-from tenure._redis.commands.sorted_sets cimport ZaddOptions, add_all
-from tenure._redis.encodings.floats cimport FLOAT_BYTES, encode_long_double
-from tenure._redis.encodings.geohash cimport (
-    MAX_CELLS, Cell, Point, cells_around, distance_between, is_on_the_map, latitude_distance, point_at, point_geohash,
-    point_score,
+from tenure._redis.encodings.compiled cimport (
+    MAX_CELLS, SCORE_BYTES, Cell, Point, Scored, cells_around, distance_between, encode_order, is_on_the_map,
+    latitude_distance, member_of, point_at, point_geohash, point_score, score_of, score_order, store_scored,
 )
-from tenure._redis.encodings.scored cimport SCORE_BYTES, Scored, encode_order, member_of, score_of, score_order, store_scored
-from tenure._redis.table cimport declare
-from tenure._store.state.elements cimport TYPE_SORTED_SET, Element, Walk, element_find, walk_element, walk_next, walk_seek
-from tenure._store.tree.node cimport Item, Key
+from tenure._redis.encodings.floats cimport FLOAT_BYTES, encode_long_double
+from tenure._store.state.compiled cimport TYPE_SORTED_SET, Element, Walk, element_find, walk_element, walk_next, walk_seek
+from tenure._store.tree.compiled cimport Item, Key
 
 
 # ---------------------------------------------------------------------------------------------------------- arguments

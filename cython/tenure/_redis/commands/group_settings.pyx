@@ -7,19 +7,16 @@ from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memset
 
-from tenure._redis.call cimport (
+from tenure._redis.compiled cimport (
     FLAG_ADMIN, FLAG_DANGEROUS, FLAG_MANY, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER, Call,
-    changed, is_word, parse_unsigned, reply_error, reply_ok, reply_syntax, take_integer,
+    changed, declare, is_word, parse_unsigned, reply_error, reply_ok, reply_syntax, take_integer,
 )
-from tenure._redis.table cimport declare
-from tenure._store.state.eviction cimport expect_eviction
-from tenure._store.state.keyspace_events cimport event_flags_read, event_flags_set
-from tenure._store.state.memory_settings cimport (
+from tenure._store.state.compiled cimport (
     MARK_BY_DEFAULT, MARK_EVICTABLE, MARK_PROTECTED, POLICIES, SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, CacheMark,
-    MemorySetting, change_memory_setting, mark_database, policy_name,
+    MemorySetting, change_memory_setting, event_flags_read, event_flags_set, expect_eviction, mark_database, policy_name,
+    store_follow_settings,
 )
-from tenure._store.state.store cimport store_follow_settings
-from tenure._store.tree.node cimport OWN_DATABASE, Key
+from tenure._store.tree.compiled cimport OWN_DATABASE, Key
 
 cdef enum:
     UNITS = 8
@@ -98,11 +95,13 @@ cdef bint take_group_setting(Call* c, Key name, Key text, GroupSetting* setting)
             b"allkeys-lru, allkeys-lfu, allkeys-random, noeviction")
     if is_word(name, b"evictable-databases"):
         setting.which = SETTING_DATABASES
-        return parse_databases(text, &setting.value) or refuse_setting(c, name, b"argument must be numbers from 0 to 15, such as 1,2")
+        return parse_databases(text, &setting.value) or refuse_setting(
+            c, name, b"argument must be numbers from 0 to 15, such as 1,2")
     if not is_word(name, b"notify-keyspace-events"):
         return refuse_setting(c, name, b"the group does not store this setting")
     setting.is_of_events = True
-    return event_flags_read(text, &event_flags) or refuse_setting(c, name, b"Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
+    return event_flags_read(text, &event_flags) or refuse_setting(
+        c, name, b"Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
 
 
 cdef bint store_setting(Call* c, const GroupSetting* setting, Key text) noexcept nogil:

@@ -3,19 +3,16 @@
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HASH, Call, changed, encode_integer, find_typed,
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HASH, Call, changed, declare, encode_integer, find_typed,
     parse_integer, reply_array, reply_bulk, reply_error, reply_integer, reply_map, reply_nil, reply_ok, reply_wrong_arity,
     take_integer,
 )
-from tenure._redis.commands.collections cimport remove_elements, reply_elements_count, reply_random_elements
-from tenure._redis.commands.live_fields cimport LiveFields, field_to_write, list_live_fields, live_fields_of, peek_field
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
-from tenure._redis.table cimport declare
-from tenure._store.state.effects cimport NEVER, put_element, set_field_end
-from tenure._store.state.elements cimport TYPE_HASH, Element, Walk, walk_element, walk_first, walk_next
-from tenure._store.state.field_ends cimport field_ends_find
-from tenure._store.tree.node cimport Item, Key
+from tenure._store.state.compiled cimport (
+    NEVER, TYPE_HASH, Element, Walk, field_ends_find, put_element, set_field_end, walk_element, walk_first, walk_next,
+)
+from tenure._store.tree.compiled cimport Item, Key
 
 
 cdef inline Item* hash_of(Call* c, bint* refused) noexcept nogil:

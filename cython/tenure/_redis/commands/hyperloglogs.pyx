@@ -1,21 +1,19 @@
 """PFADD, PFCOUNT and PFMERGE. `hyperloglog.pxd` describes the encoding."""
 
-from libc.stdint cimport int64_t, uint32_t, uint8_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HYPERLOGLOG, Call, changed, find_typed, read_typed,
-    reply_error, reply_integer, reply_ok, string_of,
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HYPERLOGLOG, Call, changed, declare, find_typed,
+    read_typed, reply_error, reply_integer, reply_ok, string_of,
 )
-from tenure._redis.encodings.hyperloglog cimport (
-    REGISTERS, SKETCH_HEAD, has_count, is_dense, is_sketch, register_of, hyperloglog_estimate, hyperloglog_group,
-    hyperloglog_merge, hyperloglog_write,
+from tenure._redis.encodings.compiled cimport (
+    REGISTERS, SKETCH_HEAD, has_count, hyperloglog_estimate, hyperloglog_group, hyperloglog_merge, hyperloglog_write,
+    is_dense, is_sketch, register_of,
 )
-from tenure._redis.table cimport declare
-from tenure._store.state.effects cimport NEVER, end_of, put_string, splice_string
-from tenure._store.state.elements cimport TYPE_STRING
-from tenure._store.tree.node cimport Item, Key
+from tenure._store.state.compiled cimport NEVER, TYPE_STRING, end_of, put_string, splice_string
+from tenure._store.tree.compiled cimport Item, Key
 
 cdef enum:
     FEW_REGISTERS = 16                    # PFADD updates a dense string in place if at most this many registers change

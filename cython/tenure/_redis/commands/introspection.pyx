@@ -5,22 +5,16 @@ OBJECT ENCODING names the encoding that Redis would choose with its defaults, si
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_READ, FLAG_SHOWS_USE, GROUP_GENERIC, GROUP_SERVER, Call, date_of_time, encode_integer, is_word,
-    parse_integer, peek_key, reply_array, reply_bulk, reply_error, reply_integer, reply_nil, reply_syntax, reply_text,
-    take_integer,
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_READ, FLAG_SHOWS_USE, GROUP_GENERIC, GROUP_SERVER, Call, date_of_time, declare, encode_integer, is_word,
+    parse_integer, peek_key, reply_array, reply_bulk, reply_error, reply_help, reply_integer, reply_nil, reply_syntax,
+    reply_text, take_integer,
 )
-from tenure._redis.table cimport declare, reply_help
-from tenure._store.state.elements cimport (
-    TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, Walk, elements_count, is_packed, value_bytes,
-    walk_element, walk_first, walk_next,
+from tenure._store.state.compiled cimport (
+    TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, Walk, elements_count, field_ends_find, is_packed,
+    take_reads, use_hash, uses_idle_ms, value_bytes, walk_element, walk_first, walk_next,
 )
-from tenure._store.state.eviction cimport take_reads
-from tenure._store.state.field_ends cimport field_ends_find
-from tenure._store.state.read_log cimport use_hash
-from tenure._store.state.uses cimport uses_idle_ms
-from tenure._store.tree.node cimport BY_KEY, FORM_BLOB, Item, Key, item_bytes, item_key
-from tenure._store.tree.versions cimport blob_of_item
+from tenure._store.tree.compiled cimport BY_KEY, FORM_BLOB, Item, Key, blob_of_item, item_bytes, item_key
 
 cdef enum:
     # Redis's defaults
@@ -125,16 +119,12 @@ cdef void idletime(Call* c) noexcept nogil:
     reply_use(c, False)
 
 
-cdef void help_(Call* c) noexcept nogil:
-    reply_help(c)
-
-
 declare(b"object", NULL, -2, 0, 0, 0, 0, GROUP_GENERIC, b"2.2.3", b"Inspects how a value is stored.")
 declare(b"object|encoding", encoding, 3, FLAG_READ, 2, 2, 1, GROUP_GENERIC, b"2.2.3",
         b"Returns the encoding that Redis would use.")
 declare(b"object|freq", freq, 3, FLAG_READ | FLAG_SHOWS_USE, 2, 2, 1, GROUP_GENERIC, b"4.0.0",
         b"Returns how often a key is used, on a logarithmic scale.")
-declare(b"object|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_GENERIC, b"6.2.0", b"Lists the subcommands.")
+declare(b"object|help", reply_help, 2, FLAG_READ, 0, 0, 0, GROUP_GENERIC, b"6.2.0", b"Lists the subcommands.")
 declare(b"object|idletime", idletime, 3, FLAG_READ | FLAG_SHOWS_USE, 2, 2, 1, GROUP_GENERIC, b"2.2.3",
         b"Returns the seconds since a key was used.")
 declare(b"object|refcount", refcount, 3, FLAG_READ, 2, 2, 1, GROUP_GENERIC, b"2.2.3", b"Returns 1.")

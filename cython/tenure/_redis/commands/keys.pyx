@@ -1,23 +1,18 @@
 """Commands for keys of any type: existence, deletion, expiry and renaming."""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t
+from libc.stdio cimport snprintf
 
-from tenure._redis.call cimport (
-    FLAG_DANGEROUS, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_NO_TOUCH, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER, Call,
-    changed, date_of_time, find_key, is_word, read_key, reply_error, reply_integer, reply_ok, reply_simple, reply_syntax,
-    take_integer, time_of_date, type_name,
+from tenure._redis.compiled cimport (
+    FLAG_DANGEROUS, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_NO_TOUCH, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER,
+    Call, announce, changed, date_of_time, declare, find_key, is_word, read_key, reply_error, reply_integer, reply_ok,
+    reply_simple, reply_syntax, take_integer, time_of_date, type_name,
 )
-from tenure._redis.commands.expiry cimport expire_at, reply_invalid_expire
-from tenure._redis.keyspace_events cimport announce
-from tenure._redis.table cimport declare
-from tenure._store.state.changes cimport ALL_DATABASES
-from tenure._store.state.effects cimport (
-    NEVER, Head, copy_key, drop_key, end_of, flush_database, move_key, set_end, swap_databases,
+from tenure._store.state.compiled cimport (
+    ALL_DATABASES, NEVER, NOTIFY_GENERIC, NOTIFY_NEW, Head, copy_key, drop_key, end_of, flush_database, live_between,
+    move_key, record_swap, set_end, swap_databases,
 )
-from tenure._store.state.expired_keys cimport live_between
-from tenure._store.state.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_NEW
-from tenure._store.state.swaps cimport record_swap
-from tenure._store.tree.node cimport OWN_DATABASE, Item, Key
+from tenure._store.tree.compiled cimport OWN_DATABASE, Item, Key
 
 
 cdef void type_(Call* c) noexcept nogil:
@@ -75,10 +70,6 @@ cdef bint take_conditions(Call* c, bint* nx, bint* xx, bint* gt, bint* lt) noexc
         reply_error(c, b"ERR GT and LT options at the same time are not compatible")
         return False
     return True
-
-
-cdef extern from "<cstdio>" namespace "std" nogil:
-    int snprintf(char* into, size_t capacity, const char* format, ...) noexcept
 
 
 cdef void reply_unsupported_option(Call* c, Key word) noexcept nogil:

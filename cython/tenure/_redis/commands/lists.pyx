@@ -4,25 +4,19 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp, memcpy, memset
 
-from tenure._redis.blocked cimport still_lacks
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_LIST, Call, changed, copy_keys,
-    find_typed, is_word, parse_integer, peek_key, reply_array, reply_bulk, reply_error, reply_integer, reply_nil,
-    reply_nil_array, reply_ok, reply_syntax, reply_wrong_arity, take_integer,
+from tenure._core.vec cimport Vec
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_LIST, Call, announce, announce_changes,
+    changed, copy_keys, declare, find_typed, is_word, parse_integer, peek_key, reply_array, reply_bulk, reply_error,
+    reply_integer, reply_nil, reply_nil_array, reply_ok, reply_syntax, reply_wrong_arity, still_lacks, take_integer,
 )
-from tenure._redis.commands.collections cimport take_multi_pop
-from tenure._redis.encodings.positions cimport Position, position_between, position_copy, position_key, position_step
-from tenure._redis.keyspace_events cimport announce, announce_changes
-from tenure._redis.table cimport declare
-from tenure._store.state.effects cimport (
-    MAX_BESIDES, WHOLE_WRITE, drop_element, drop_key, drop_range, end_of, put_element, set_end,
-)
-from tenure._store.state.elements cimport (
-    TYPE_LIST, Element, Walk, elements_below, elements_count, walk_back, walk_element, walk_first, walk_last, walk_next,
+from tenure._redis.encodings.compiled cimport Position, position_between, position_copy, position_key, position_step
+from tenure._store.state.compiled cimport (
+    MAX_BESIDES, NOTIFY_GENERIC, NOTIFY_LIST, TYPE_LIST, WHOLE_WRITE, Element, Walk, drop_element, drop_key, drop_range,
+    elements_below, elements_count, end_of, put_element, set_end, walk_back, walk_element, walk_first, walk_last, walk_next,
     walk_select,
 )
-from tenure._store.state.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_LIST
-from tenure._store.tree.node cimport Item, Key
+from tenure._store.tree.compiled cimport Item, Key
 
 cdef enum:
     RENUMBERED_BYTES = 224      # the size limit of a window's first position; the later ones are at most 16 bytes longer
@@ -55,6 +49,7 @@ cdef bint element_at_end(Call* c, const Item* item, bint left, Element* element)
 # ---------------------------------------------------------------------------------------------------------- both ends
 
 cdef bint push_one(Call* c, Key key, bint left, Key value) noexcept nogil:
+    """Pushes a value onto a key that holds a list or does not exist. Returns False if the store is full."""
     cdef bint refused
     cdef Position position
     cdef Element end
@@ -110,6 +105,9 @@ cdef bint copy_values(Call* c, Vec[Key]* values, Vec[char]* copies) noexcept nog
 
 
 cdef void store_list(Call* c, Key key, Vec[Key]* values) noexcept nogil:
+    """Replaces the key with a list of these values, which may point into the key's old value. An empty list deletes the
+    key. Replies with the list's length.
+    """
     cdef Vec[char] copies
     cdef uint64_t i
     memset(&copies, 0, sizeof(copies))

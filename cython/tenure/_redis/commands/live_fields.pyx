@@ -3,17 +3,16 @@
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memset
 
-from tenure._redis.call cimport changed, confirm_time, has_expired
-from tenure._store.state.elements cimport (
-    TYPE_HASH, Walk, element_find, elements_count, elements_tree, walk_element, walk_first, walk_next, walk_select,
+from tenure._core.vec cimport Vec
+from tenure._redis.compiled cimport Call, changed, confirm_time, has_expired
+from tenure._store.state.compiled cimport (
+    TYPE_HASH, Element, Walk, element_find, elements_count, elements_tree, expired_fields_count, field_end, field_ends_find,
+    store_expire_field, walk_element, walk_first, walk_next, walk_select,
 )
-from tenure._store.state.field_ends cimport expired_fields_count, field_end, field_ends_find
-from tenure._store.state.store cimport store_expire_field
-from tenure._store.tree.node cimport BY_KEY, FRONT_BYTES, field_ends_of, item_key
-from tenure._store.tree.tree cimport key_compare, tree_rank
+from tenure._store.tree.compiled cimport BY_KEY, FRONT_BYTES, Key, field_ends_of, item_key, key_compare, tree_rank
 
 cdef extern from "<algorithm>" namespace "std" nogil:
-    void sort(Element* first, Element* last, bint (*is_before)(Element a, Element b) noexcept nogil) noexcept
+    void sort_fields "std::sort"(Element* first, Element* last, bint (*is_before)(Element a, Element b) noexcept nogil) noexcept
 
 cdef enum:
     VISITS_PER_SEARCH = 32      # one lookup by index costs about as much as walking over this many fields
@@ -30,10 +29,14 @@ cdef inline bint is_expired_field(Call* c, const Item* hash, Key field) noexcept
 
 
 cdef bint peek_field(Call* c, const Item* hash, Key field, Element* element) noexcept nogil:
+    """Finds a live field, and changes no key. `hash` may be null."""
     return hash != NULL and element_find(c.base, hash, field, element) and not is_expired_field(c, hash, field)
 
 
 cdef bint field_to_write(Call* c, const Item* hash, Key field, Element* element) noexcept nogil:
+    """Like `peek_field`, for a command that writes to `hash`, which must be its first key. An expired field is removed,
+    which may move the hash. If the removal runs out of memory, the call is `full`.
+    """
     if hash == NULL or not element_find(c.base, hash, field, element):
         return False
     if not is_expired_field(c, hash, field):
@@ -45,6 +48,7 @@ cdef bint field_to_write(Call* c, const Item* hash, Key field, Element* element)
 # ---------------------------------------------------------------------------------------------------------- by number
 
 cdef LiveFields live_fields_of(Call* c, const Item* hash) noexcept nogil:
+    """Counts the live fields. A read may become `undecided`. `hash` may be null."""
     cdef LiveFields live = LiveFields(hash, NULL, 0, 0)
     if hash == NULL:
         return live
@@ -100,6 +104,9 @@ cdef Element lasting_field_at(const char* base, const LiveFields* live, uint64_t
 
 
 cdef Element live_field_at(const Call* c, const LiveFields* live, uint64_t number) noexcept nogil:
+    """Returns the live field at index `number`, which must be below `count`. If the hash has expired fields, the indexes
+    do not follow the order of the names.
+    """
     cdef Element element
     if live.expired == 0:
         return element_at(c.base, live.hash, number)
@@ -111,6 +118,7 @@ cdef Element live_field_at(const Call* c, const LiveFields* live, uint64_t numbe
 
 
 cdef bint is_listing_faster(const LiveFields* live, uint64_t wanted) noexcept nogil:
+    """Whether `list_live_fields` is faster than `wanted` calls of `live_field_at`."""
     return live.expired != 0 and wanted > min(live.count, (live.count + live.expired) // VISITS_PER_SEARCH)
 
 
@@ -119,6 +127,9 @@ cdef bint has_lower_name(Element a, Element b) noexcept nogil:
 
 
 cdef Vec[Element] list_live_fields(Call* c, const LiveFields* live) noexcept nogil:
+    """Returns all live fields, sorted by name. The caller releases the vector. Without memory it is empty, and the call
+    is `lost`.
+    """
     cdef Vec[Element] fields
     cdef Element element
     cdef uint64_t number
@@ -129,7 +140,7 @@ cdef Vec[Element] list_live_fields(Call* c, const LiveFields* live) noexcept nog
     elif live.count * VISITS_PER_SEARCH < live.expired:
         for number in range(live.count):
             fields.push(live_field_at(c, live, number))
-        sort(fields.data, fields.data + fields.size, has_lower_name)
+        sort_fields(fields.data, fields.data + fields.size, has_lower_name)
     else:
         walk_first(&w, c.base, live.hash)
         while walk_element(&w, &element):

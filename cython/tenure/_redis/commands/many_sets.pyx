@@ -3,12 +3,12 @@
 from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
-from tenure._redis.commands.distinct_members cimport Distinct, distinct_init, distinct_number, distinct_release
-from tenure._redis.encodings.scored cimport member_of
-from tenure._store.state.elements cimport (
+from tenure._redis.compiled cimport Call
+from tenure._redis.encodings.compiled cimport member_of
+from tenure._store.state.compiled cimport (
     TYPE_SORTED_SET, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next,
 )
-from tenure._store.tree.tree cimport key_compare
+from tenure._store.tree.compiled cimport key_compare
 
 ctypedef bint (*Relation)(Key a, Key b) noexcept nogil
 
@@ -28,12 +28,14 @@ cdef inline uint64_t size_of(Call* c, const Item* item) noexcept nogil:
 
 
 cdef void drop_repeated_sets(Vec[Item*]* sets) noexcept nogil:
+    """Removes duplicates from `sets`, which may reorder them. Does nothing for up to FEW_SETS sets."""
     if sets.size > FEW_SETS:
         sort_sets(sets.data, sets.data + sets.size)
         sets.size = <size_t>(unique_sets(sets.data, sets.data + sets.size) - sets.data)
 
 
 cdef bint gather_members(Call* c, Vec[Item*]* sets, Vec[Key]* members) noexcept nogil:
+    """Fills `members` with the sorted union. The members point into the sets. Returns False without memory."""
     cdef const Item* item
     cdef bint enough = True
     cdef Distinct distinct
@@ -57,7 +59,11 @@ cdef bint gather_members(Call* c, Vec[Item*]* sets, Vec[Key]* members) noexcept 
 
 
 cdef bint prepare_subtracted(Call* c, Subtracted* s, Item** sets, size_t count) noexcept nogil:
-    """With many sets, gather those that are smaller than the first. A larger set costs less to search than to gather."""
+    """Fills `s` from all operands of a difference, including the first. Returns False without memory; otherwise the
+    caller releases `s`.
+
+    With many sets, gather those that are smaller than the first. A larger set costs less to search than to gather.
+    """
     cdef uint64_t gathered_below = size_of(c, sets[0]) if count > FEW_SETS else 0
     cdef Vec[Item*] small
     cdef bint enough = True

@@ -1,12 +1,10 @@
-"""A member's services for a `tenure.connect` client: retrying its requests, and releasing a lock that was granted after the
-client disconnected. Loop thread only, unless noted.
-"""
+# A member's services for a `tenure.connect` client: retrying its requests, and releasing a lock that was granted after the
+# client disconnected. Loop thread only, unless noted.
 
 from tenure._core.blob cimport Blob
-from tenure._host.requests.forwarder cimport Forwarder
-from tenure._host.requests.repetition cimport Envelope
-from tenure._redis.call cimport Call
-from tenure._store.views.watching cimport KeyChange
+from tenure._host.requests.compiled cimport Forwarder
+from tenure._redis.compiled cimport Call
+from tenure._store.views.compiled cimport KeyChange
 
 cdef enum:
     PAGE_BYTES = 1 << 20
@@ -14,8 +12,6 @@ cdef enum:
 # Appends a change to the reply: version, number, key and value. Returns False and appends nothing if the key has changed
 # again; that later change is reported instead.
 cdef bint reply_change(Call* c, const KeyChange* one) noexcept nogil
-# How the forwarder repeats TENURE.CALL.
-cdef const Envelope* call_envelope() noexcept nogil
 # Builds the request that releases the lock which `request` waits for; null if there is none, or no memory. Any thread.
 cdef Blob* withdrawal_new(Blob* request) noexcept nogil
 # Sends a request from `withdrawal_new` to the leader, and takes over the caller's reference to it.

@@ -23,39 +23,30 @@ from libc.string cimport memcmp, memcpy, memset
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport blob_begin, blob_finish, blob_new, blob_retain
-from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE, EVALUATION_BLOCKED
+from tenure._core.evaluation cimport EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE
 from tenure._core.vec cimport Vec
-from tenure._host.requests.forwarder cimport forwarder_submit
-from tenure._host.requests.repetition cimport REPEATABLE
-from tenure._host.state.waiter cimport Caller
-from tenure._redis.call cimport (
+from tenure._host.requests.compiled cimport forwarder_submit
+from tenure._host.requests.repetition cimport REPEATABLE, Envelope
+from tenure._host.state.compiled cimport Caller
+from tenure._redis.compiled cimport (
     FLAG_BLOCKING, FLAG_DEDUPLICATED, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER,
-    GROUP_STRING, Call, Command, has_expired, is_word, reply_array, reply_array_around, reply_bulk, reply_error, reply_integer,
-    reply_nil, take_integer,
+    GROUP_STRING, Call, Command, command_of, declare, has_expired, is_word, reply_array, reply_array_around, reply_bulk,
+    reply_error, reply_integer, reply_nil, take_integer,
 )
-from tenure._redis.request cimport take_command_name
-from tenure._redis.table cimport command_of, declare
-from tenure._store.deduplication cimport is_padded, offset_of_mark, padded_new, put_padded
-from tenure._store.locks cimport LOCK_GIVE_BACK
-from tenure._store.machine cimport (
-    LANGUAGE_LOCK, LANGUAGE_DEDUPLICATED, LANGUAGE_REDIS, LANGUAGE_TRANSACTION, evaluate_in, journal_of,
+from tenure._store.compiled cimport (
+    LANGUAGE_DEDUPLICATED, LANGUAGE_LOCK, LANGUAGE_REDIS, LANGUAGE_TRANSACTION, LOCK_GIVE_BACK, count_unchanged, evaluate_in,
+    is_padded, journal_of, offset_of_mark, padded_new, put_padded,
 )
-from tenure._store.state.changes cimport EFFECT_DROP, EFFECT_STRING
-from tenure._store.state.effects cimport end_of, key_find
-from tenure._store.state.elements cimport TYPE_STRING, value_bytes
-from tenure._store.state.expired_keys cimport live_between
-from tenure._store.state.read_log cimport note_read
-from tenure._store.state.store cimport store_confirm_expiries
-from tenure._store.transaction cimport count_unchanged
-from tenure._store.tree.codec cimport Reader, number_bytes, put_number, reader_of, take_bytes, take_number
-from tenure._store.tree.node cimport BY_KEY, OWN_DATABASE, Item, Key, Root, item_key
-from tenure._store.tree.space cimport space_at
-from tenure._store.tree.tree cimport Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, key_compare
-from tenure._store.views.journal cimport JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JournalCode
-from tenure._store.views.watching cimport KeyChange, Watch, watch_next, watch_release
-
-import tenure._store.locks
-import tenure._store.deduplication  # imported so that a leader understands the requests of these two modules
+from tenure._store.state.compiled cimport (
+    EFFECT_DROP, EFFECT_STRING, TYPE_STRING, end_of, key_find, live_between, note_read, store_confirm_expiries, value_bytes,
+)
+from tenure._store.tree.compiled cimport (
+    BY_KEY, OWN_DATABASE, Cursor, Item, Key, Reader, Root, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek,
+    item_key, key_compare, number_bytes, put_number, reader_of, space_at, take_bytes, take_number,
+)
+from tenure._store.views.compiled cimport (
+    JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JournalCode, KeyChange, Watch, watch_next, watch_release,
+)
 
 cdef enum:
     MAX_WORDS = 64             # the most arguments of a nested command that are parsed to identify it
@@ -413,6 +404,7 @@ envelope.shorten = NULL
 
 
 cdef const Envelope* call_envelope() noexcept nogil:
+    """How the forwarder repeats TENURE.CALL."""
     return &envelope
 
 
@@ -458,5 +450,5 @@ declare(b"tenure.locks", list_locks, 1, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MUL
         b"Lists the locks that are held.")
 declare(b"tenure.read", tenure_read, 6, FLAG_READ | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
         b"Returns keys in order, for tenure's own clients.")
-declare(b"tenure.take", tenure_take, 2, FLAG_WRITE | FLAG_BLOCKING | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
-        b"Waits for a lock, for tenure's own clients.")
+declare(b"tenure.take", tenure_take, 2, FLAG_WRITE | FLAG_BLOCKING | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER,
+        b"7.0.0", b"Waits for a lock, for tenure's own clients.")

@@ -1,4 +1,4 @@
-"""The target of a message: the `kind` of an effect and of a subscription."""
+# The target of a message: the `kind` of an effect and of a subscription.
 
 cdef enum Listening:
     TO_CHANNEL = 0

@@ -5,10 +5,8 @@ So a subscriber that is notified of a change can read that change on every membe
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._redis.call cimport FLAG_FAST, FLAG_PUBSUB, FLAG_WRITE, GROUP_PUBSUB, Call, changed, reply_integer
-from tenure._redis.table cimport declare
-from tenure._store.state.effects cimport put_message
-from tenure._store.state.store cimport Listener
+from tenure._redis.compiled cimport FLAG_FAST, FLAG_PUBSUB, FLAG_WRITE, GROUP_PUBSUB, Call, changed, declare, reply_integer
+from tenure._store.state.compiled cimport Listener, put_message
 
 
 cdef void publish_to(Call* c, uint32_t kind) noexcept nogil:

@@ -5,31 +5,24 @@ in member order, so a sorted set's member whose score changes meanwhile is not m
 """
 
 from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t
+from libc.stdio cimport snprintf
 from libc.string cimport memcmp, memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_DANGEROUS, FLAG_READ, GROUP_GENERIC, GROUP_HASH, GROUP_SET, GROUP_SORTED_SET, Call, confirm_time, encode_float,
-    find_typed, has_expired, is_word, parse_unsigned, reply_array, reply_bulk, reply_error, reply_nil, reply_syntax,
-    take_integer, type_name,
+from tenure._redis.compiled cimport (
+    FLAG_DANGEROUS, FLAG_READ, GROUP_GENERIC, GROUP_HASH, GROUP_SET, GROUP_SORTED_SET, Call, confirm_time, declare,
+    encode_float, find_typed, has_expired, is_word, parse_unsigned, pattern_fits, pattern_prefix, pattern_refusal,
+    random_below, reply_array, reply_bulk, reply_error, reply_nil, reply_syntax, take_integer, type_name,
 )
-from tenure._redis.encodings.scan_cursors cimport scan_cursor, scan_seek
-from tenure._redis.encodings.scored cimport member_of, score_of
-from tenure._redis.patterns cimport pattern_fits, pattern_prefix, pattern_refusal
-from tenure._redis.random cimport random_below
-from tenure._redis.table cimport declare
-from tenure._store.state.effects cimport NEVER, end_of
-from tenure._store.state.elements cimport (
-    TYPE_HASH, TYPE_SET, TYPE_SORTED_SET, Element, Type, Walk, elements_tree, front_bytes, value_bytes, walk_element,
-    walk_first, walk_next,
+from tenure._redis.encodings.compiled cimport member_of, scan_cursor, scan_seek, score_of
+from tenure._store.state.compiled cimport (
+    NEVER, TYPE_HASH, TYPE_SET, TYPE_SORTED_SET, Element, Type, Walk, elements_tree, end_of, expired_count, field_end,
+    field_ends_find, front_bytes, is_expired, value_bytes, walk_element, walk_first, walk_next,
 )
-from tenure._store.state.expired_keys cimport expired_count, is_expired
-from tenure._store.state.field_ends cimport field_end, field_ends_find
-from tenure._store.tree.node cimport BY_ALL, BY_FRONT, BY_KEY, Item, Key, item_key
-from tenure._store.tree.tree cimport Cursor, cursor_first, cursor_item, cursor_next, cursor_select, tree_count, tree_select
-
-cdef extern from "<cstdio>" namespace "std" nogil:
-    int snprintf(char* into, size_t capacity, const char* format, ...) noexcept
+from tenure._store.tree.compiled cimport (
+    BY_ALL, BY_FRONT, BY_KEY, Cursor, Item, Key, cursor_first, cursor_item, cursor_next, cursor_select, item_key, tree_count,
+    tree_select,
+)
 
 cdef enum:
     RANDOM_ATTEMPTS = 100

@@ -11,21 +11,21 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memchr
 
-from tenure._net.resp cimport emit_error
-from tenure._redis.call cimport (
+from tenure._net.compiled cimport emit_error
+from tenure._redis.compiled cimport (
     FLAG_MANY, FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WHILE_PAUSED, GROUP_SCRIPTING, Call,
-    changed, is_word, reply_array, reply_bulk, reply_error, reply_integer, reply_ok,
+    changed, declare, is_word, random_below, reply_array, reply_bulk, reply_error, reply_help, reply_integer, reply_ok,
 )
-from tenure._redis.encodings.sha1 cimport sha1_text
-from tenure._redis.random cimport random_below
-from tenure._redis.scripting.lua_commands cimport flag_of
-from tenure._redis.scripting.lua_interpreter cimport SCRIPT_DECLARED, SHA_BYTES, Interpreter, Script
-from tenure._redis.scripting.lua_sandbox cimport add_script, find_script, find_text, give_interpreter
-from tenure._redis.scripting.script_runs cimport interpreter_for, kill_script, run_script, take_keys_count, take_shebang_word
-from tenure._redis.table cimport declare, reply_help
-from tenure._store.state.effects cimport drop_element, drop_key, key_find, put_element
-from tenure._store.state.elements cimport TYPE_HASH, Element, Walk, element_find, elements_count, walk_element, walk_select
-from tenure._store.tree.node cimport OWN_DATABASE, Item, Key
+from tenure._redis.encodings.compiled cimport sha1_text
+from tenure._redis.scripting.compiled cimport (
+    SCRIPT_DECLARED, SHA_BYTES, Interpreter, Script, add_script, find_script, find_text, flag_of, give_interpreter,
+    interpreter_for, kill_script, run_script, take_keys_count, take_shebang_word,
+)
+from tenure._store.state.compiled cimport (
+    TYPE_HASH, Element, Walk, drop_element, drop_key, element_find, elements_count, key_find, put_element, walk_element,
+    walk_select,
+)
+from tenure._store.tree.compiled cimport OWN_DATABASE, Item, Key
 
 cdef enum:
     MAX_EVALUATED = 1000
@@ -285,10 +285,6 @@ cdef void script_kill(Call* c) noexcept nogil:
     kill_script(c, False)
 
 
-cdef void help_(Call* c) noexcept nogil:
-    reply_help(c)
-
-
 declare(b"eval", eval_, -3, FLAG_MAY_READ | FLAG_MANY | FLAG_NO_SCRIPT | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
         b"Runs a script.")
 declare(b"eval_ro", eval_ro, -3, FLAG_READ | FLAG_MANY | FLAG_NO_SCRIPT | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SCRIPTING, b"7.0.0",
@@ -302,7 +298,7 @@ declare(b"script|exists", script_exists, -3, FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 
         b"Checks which scripts are cached.")
 declare(b"script|flush", script_flush, -2, FLAG_MANY | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
         b"Empties the script cache.")
-declare(b"script|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_SCRIPTING, b"5.0.0", b"Lists the subcommands.")
+declare(b"script|help", reply_help, 2, FLAG_READ, 0, 0, 0, GROUP_SCRIPTING, b"5.0.0", b"Lists the subcommands.")
 declare(b"script|kill", script_kill, 2, FLAG_NO_SCRIPT | FLAG_WHILE_PAUSED, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",
         b"Kills the running script.")
 declare(b"script|load", script_load, 3, FLAG_MANY | FLAG_MAY_READ | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_SCRIPTING, b"2.6.0",

@@ -5,32 +5,16 @@ from libc.stdlib cimport free
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SET, Call, changed, copy_keys,
-    find_typed, is_word, parse_integer, read_typed, reply_array, reply_bulk, reply_error, reply_integer, reply_nil,
-    reply_set, reply_syntax, take_integer,
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SET, Call, announce_changes, changed,
+    copy_keys, declare, find_typed, is_word, parse_integer, random_below, read_typed, reply_array, reply_bulk, reply_error,
+    reply_integer, reply_nil, reply_set, reply_syntax, sample_ranks, take_integer,
 )
-from tenure._redis.commands.collections cimport remove_elements, reply_can_hold, reply_elements_count
-from tenure._redis.commands.many_sets cimport (
-    FEW_SETS, Subtracted, drop_repeated_sets, gather_members, is_subtracted, prepare_subtracted, release_subtracted,
+from tenure._store.state.compiled cimport (
+    TYPE_SET, Element, Walk, drop_element, drop_key, element_find, elements_count, put_element, walk_element, walk_first,
+    walk_next, walk_select,
 )
-from tenure._redis.keyspace_events cimport announce_changes
-from tenure._redis.random cimport random_below, sample_ranks
-from tenure._redis.table cimport declare
-from tenure._store.state.effects cimport drop_element, drop_key, put_element
-from tenure._store.state.elements cimport (
-    TYPE_SET, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next, walk_select,
-)
-from tenure._store.tree.node cimport Item, Key
-
-cdef enum Combination:
-    INTERSECTION = 0
-    UNION = 1
-    DIFFERENCE = 2
-
-cdef Key NOTHING
-NOTHING.bytes = b""
-NOTHING.size = 0
+from tenure._store.tree.compiled cimport Item, Key
 
 
 cdef inline Item* set_of(Call* c, bint* refused) noexcept nogil:
@@ -51,7 +35,7 @@ cdef void sadd(Call* c) noexcept nogil:
         return
     for i in range(2, c.count):
         if not has(c, item, c.arguments[i]):
-            if not changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_SET, c.arguments[i], NOTHING)):
+            if not changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_SET, c.arguments[i], Key(b"", 0))):
                 return
             added += 1
             item = set_of(c, &refused)
@@ -89,7 +73,8 @@ cdef bint move_member(Call* c, bint in_target) noexcept nogil:
     if not changed(c, drop_element(&c.store.head, c.database, c.arguments[1], c.arguments[3])):
         return False
     announce_changes(c, b"srem")
-    if not in_target and changed(c, put_element(&c.store.head, c.database, c.arguments[2], TYPE_SET, c.arguments[3], NOTHING)):
+    if not in_target and changed(
+            c, put_element(&c.store.head, c.database, c.arguments[2], TYPE_SET, c.arguments[3], Key(b"", 0))):
         announce_changes(c, b"sadd")
     return not c.full
 
@@ -317,7 +302,7 @@ cdef void store_combined(Call* c, Combination how) noexcept nogil:
     count = combine_sets(c, &sets, how, <uint64_t>INT64_MAX, &found)
     if changed(c, not c.lost and copy_keys(&found, &copies)) and changed(c, drop_key(&c.store.head, c.database, target)):
         for i in range(found.size):
-            if not changed(c, put_element(&c.store.head, c.database, target, TYPE_SET, found.data[i], NOTHING)):
+            if not changed(c, put_element(&c.store.head, c.database, target, TYPE_SET, found.data[i], Key(b"", 0))):
                 break
         reply_integer(c, <int64_t>count)
     copies.release()

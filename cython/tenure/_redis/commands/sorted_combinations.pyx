@@ -6,23 +6,17 @@ from libc.stdio cimport snprintf
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, is_word, parse_float,
+from tenure._redis.compiled cimport (
+    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, declare, is_word, parse_float,
     parse_integer, read_key, reply_error, reply_integer, reply_syntax, reply_wrong_type, take_integer,
 )
-from tenure._redis.commands.distinct_members cimport Distinct, distinct_init, distinct_number, distinct_release
-from tenure._redis.commands.many_sets cimport Subtracted, is_subtracted, prepare_subtracted, release_subtracted
-from tenure._redis.encodings.scored cimport (
+from tenure._redis.encodings.compiled cimport (
     Scored, member_of, reply_scored, reply_scored_header, score_of, sort_scored, store_scored,
 )
-from tenure._redis.table cimport declare
-from tenure._store.state.elements cimport (
+from tenure._store.state.compiled cimport (
     TYPE_SET, TYPE_SORTED_SET, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next,
 )
-from tenure._store.tree.node cimport Item, Key
-
-cdef enum Combination:
-    INTERSECTION, UNION, DIFFERENCE
+from tenure._store.tree.compiled cimport Item, Key
 
 cdef enum Purpose:
     SAYS, STORES, COUNTS

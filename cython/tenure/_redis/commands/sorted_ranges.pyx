@@ -4,22 +4,18 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, find_typed, is_word,
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, declare, find_typed, is_word,
     read_typed, reply_error, reply_integer, reply_syntax, take_integer,
 )
-from tenure._redis.encodings.scored cimport (
-    SCORE_BYTES, Scored, encode_order, member_of, reply_scored, reply_scored_header, score_of, score_order,
-    store_scored,
+from tenure._redis.encodings.compiled cimport (
+    SCORE_BYTES, Scored, encode_order, member_of, reply_scored, reply_scored_header, score_of, score_order, store_scored,
 )
-from tenure._redis.table cimport declare
-from tenure._store.state.effects cimport drop_range
-from tenure._store.state.elements cimport (
-    TYPE_SORTED_SET, Element, Walk, elements_below, elements_count, walk_back, walk_element, walk_first, walk_next,
-    walk_select,
+from tenure._store.state.compiled cimport (
+    TYPE_SORTED_SET, Element, Walk, drop_range, elements_below, elements_count, walk_back, walk_element, walk_first,
+    walk_next, walk_select,
 )
-from tenure._store.tree.node cimport Item, Key
-from tenure._store.tree.tree cimport key_compare
+from tenure._store.tree.compiled cimport Item, Key, key_compare
 
 cdef extern from *:
     """
@@ -139,29 +135,24 @@ cdef uint64_t rank_of(Call* c, const Item* item, RangeBy by, const Bound* bound,
     return elements_below(c.base, item, key)
 
 
-cdef inline Element element_at(Call* c, const Item* item, uint64_t rank) noexcept nogil:
-    cdef Element element
-    cdef Walk w
-    walk_select(&w, c.base, item, rank)
-    walk_element(&w, &element)
-    return element
-
-
 cdef bint has_one_score(Call* c, const Item* item) noexcept nogil:
-    cdef Element first = element_at(c, item, 0), last = element_at(c, item, elements_count(c.base, item) - 1)
+    cdef Element first = element_at(c.base, item, 0), last = element_at(c.base, item, elements_count(c.base, item) - 1)
     return score_of(&first) == score_of(&last)
 
 
 cdef bint precedes_range(Call* c, const Item* item, uint64_t rank, const Range* range_, bint high) noexcept nogil:
     """Whether the member at `rank` sorts before the beginning of the range, or with `high` before its end."""
     cdef const Bound* bound = &range_.high if high else &range_.low
-    cdef Element element = element_at(c, item, rank)
+    cdef Element element = element_at(c.base, item, rank)
     cdef int order = -bound.beyond if bound.beyond else key_compare(member_of(&element), bound.member)
     return order < 0 or (order == 0 and bound.exclusive != high)
 
 
 cdef uint64_t find_edge(Call* c, const Item* item, Ranks within, const Range* range_, bint high, bint reversed) noexcept nogil:
-    """The rank at which `precedes_range` turns false. A small set is scanned in the command's direction, a large one bisected."""
+    """The rank at which `precedes_range` turns false.
+
+    A small set is scanned in the command's direction, a large one bisected.
+    """
     cdef bint scans = elements_count(c.base, item) <= SCANNED_MEMBERS
     cdef uint64_t rank
     while within.begin < within.end:

@@ -1,8 +1,4 @@
-"""Sorted-set operations that other command modules use."""
-
-from tenure._core.vec cimport Vec
-from tenure._redis.call cimport Call
-from tenure._redis.encodings.scored cimport Scored
+# Sorted-set operations that other command modules use.
 
 cdef struct ZaddOptions:
     bint nx
@@ -11,6 +7,3 @@ cdef struct ZaddOptions:
     bint lt
     bint changes                # CH: also count the members whose score changed
     bint increments
-
-# Performs ZADD on the sorted set that the first argument names, and replies.
-cdef void add_all(Call* c, const ZaddOptions* how, const Vec[Scored]* members) noexcept nogil

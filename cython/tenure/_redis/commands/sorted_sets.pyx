@@ -5,22 +5,17 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.blocked cimport still_lacks
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, find_typed,
-    is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_float, reply_integer, reply_nil, reply_nil_array,
-    reply_syntax, reply_wrong_arity, take_float,
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, announce_changes,
+    changed, declare, find_typed, is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_float, reply_integer,
+    reply_nil, reply_nil_array, reply_syntax, reply_wrong_arity, still_lacks, take_float,
 )
-from tenure._redis.commands.collections cimport remove_elements, reply_elements_count, reply_random_elements, take_multi_pop
-from tenure._redis.encodings.scored cimport Scored, member_of, put_scored, score_of
-from tenure._redis.keyspace_events cimport announce_changes
-from tenure._redis.table cimport declare
-from tenure._store.state.effects cimport drop_range
-from tenure._store.state.elements cimport (
-    TYPE_SORTED_SET, Element, Walk, element_find, elements_below, elements_count, walk_back, walk_element, walk_next,
-    walk_select,
+from tenure._redis.encodings.compiled cimport Scored, member_of, put_scored, score_of
+from tenure._store.state.compiled cimport (
+    TYPE_SORTED_SET, Element, Walk, drop_range, element_find, elements_below, elements_count, walk_back, walk_element,
+    walk_next, walk_select,
 )
-from tenure._store.tree.node cimport Item, Key
+from tenure._store.tree.compiled cimport Item, Key
 
 
 cdef inline Item* sorted_set_of(Call* c, bint* refused) noexcept nogil:
@@ -98,6 +93,7 @@ cdef Outcome add_member(Call* c, const ZaddOptions* how, Key member, double* sco
 
 
 cdef void add_all(Call* c, const ZaddOptions* how, const Vec[Scored]* members) noexcept nogil:
+    """Performs ZADD on the sorted set that the first argument names, and replies."""
     cdef int64_t counted = 0
     cdef bint refused
     cdef double score = 0

@@ -8,23 +8,16 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memchr, memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, has_expired, is_word, parse_float,
-    read_key, reply_array, reply_bulk, reply_error, reply_nil, reply_syntax, reply_wrong_type, take_integer,
+from tenure._redis.compiled cimport (
+    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, declare, has_expired, is_word,
+    parse_float, read_key, reply_array, reply_bulk, reply_error, reply_nil, reply_syntax, reply_wrong_type, take_integer,
 )
-from tenure._redis.commands.collections cimport reply_can_hold
-from tenure._redis.commands.lists cimport store_list
-from tenure._redis.commands.live_fields cimport peek_field
-from tenure._redis.encodings.scored cimport member_of
-from tenure._redis.table cimport declare
-from tenure._store.state.effects cimport end_of, key_find
-from tenure._store.state.elements cimport (
-    TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, Walk, value_bytes, walk_element, walk_first,
-    walk_next,
+from tenure._redis.encodings.compiled cimport member_of
+from tenure._store.state.compiled cimport (
+    TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, Walk, end_of, has_only_expired_fields, key_find,
+    value_bytes, walk_element, walk_first, walk_next,
 )
-from tenure._store.state.field_ends cimport has_only_expired_fields
-from tenure._store.tree.node cimport Item, Key
-from tenure._store.tree.tree cimport key_compare
+from tenure._store.tree.compiled cimport Item, Key, key_compare
 
 cdef struct Sorted:
     Key element
@@ -34,10 +27,6 @@ cdef struct Sorted:
 cdef extern from "<algorithm>" namespace "std" nogil:
     void sort(Sorted* begin, Sorted* end, bint (*before)(Sorted a, Sorted b) noexcept nogil) noexcept
     void reverse(Sorted* begin, Sorted* end) noexcept
-
-cdef Key NOTHING
-NOTHING.bytes = b""
-NOTHING.size = 0
 
 cdef struct SortOptions:
     bint backward
@@ -129,7 +118,7 @@ cdef Key look_up(Call* c, Key pattern, Key element) noexcept nogil:
     """The value that a pattern selects for `element`. Its bytes are null if there is none."""
     cdef Vec[char] name
     cdef const char* star
-    cdef Key before = pattern, behind, field = NOTHING, key
+    cdef Key before = pattern, behind, field = Key(b"", 0), key
     cdef bint in_hash
     if pattern.size == 1 and pattern.bytes[0] == c"#":
         return element
@@ -241,7 +230,7 @@ cdef void answer(Call* c, const SortOptions* o, Vec[Key]* results) noexcept nogi
     if o.target.bytes != NULL:
         for i in range(results.size):
             if results.data[i].bytes == NULL:
-                results.data[i] = NOTHING
+                results.data[i] = Key(b"", 0)
         if not c.full:
             store_list(c, o.target, results)
         return

@@ -5,21 +5,20 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, changed, is_word, parse_integer,
-    reply_array, reply_array_around, reply_bulk, reply_error, reply_integer, reply_nil, reply_nil_array, reply_ok,
-    reply_syntax, take_integer, time_of_date,
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, changed, declare, is_word, parse_integer,
+    reply_array, reply_array_around, reply_bulk, reply_error, reply_help, reply_integer, reply_nil, reply_nil_array,
+    reply_ok, reply_syntax, take_integer, time_of_date,
 )
-from tenure._redis.encodings.stream_records cimport (
+from tenure._redis.encodings.compiled cimport (
     CONSUMER_RECORD, HELD_RECORD, NAME_RECORD, PENDING_RECORD, Consumer, Group, Id, Pending, RecordKey, Stream,
     consumer_drop, consumer_find, consumer_key, consumer_seen, entry_key, group_drop, group_find, group_key, group_put,
     head_put, held_key, id_compare, id_in, id_of, name_in, parse_id, pending_drop, pending_find, pending_key, pending_put,
     record_at, record_find, records_below, records_count, records_seek, reply_entry, reply_id, stream_open, stream_read,
     take_bound, take_id,
 )
-from tenure._redis.table cimport declare, reply_help
-from tenure._store.state.elements cimport Element, Walk, walk_element, walk_next, walk_select
-from tenure._store.tree.node cimport Key
+from tenure._store.state.compiled cimport Element, Walk, walk_element, walk_next, walk_select
+from tenure._store.tree.compiled cimport Key
 
 
 cdef void reply_named(Call* c, const char* format, Key one, Key other) noexcept nogil:
@@ -159,10 +158,6 @@ cdef void delconsumer(Call* c) noexcept nogil:
         pending = <int64_t>records_count(&s, &held)
     if consumer_drop(&s, &group, c.arguments[4]):
         reply_integer(c, pending)
-
-
-cdef void help_(Call* c) noexcept nogil:
-    reply_help(c)
 
 
 # ---------------------------------------------------------------------------------------------------- acknowledgements
@@ -548,7 +543,7 @@ declare(b"xgroup|createconsumer", createconsumer, 5, FLAG_WRITE | FLAG_GROWS | F
 declare(b"xgroup|delconsumer", delconsumer, 5, FLAG_WRITE | FLAG_MANY, 2, 2, 1, GROUP_STREAM, b"5.0.0",
         b"Removes a consumer and its pending entries.")
 declare(b"xgroup|destroy", destroy, 4, FLAG_WRITE | FLAG_MANY, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Removes a group.")
-declare(b"xgroup|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_STREAM, b"5.0.0", b"Lists the subcommands.")
+declare(b"xgroup|help", reply_help, 2, FLAG_READ, 0, 0, 0, GROUP_STREAM, b"5.0.0", b"Lists the subcommands.")
 declare(b"xgroup|setid", setid, -5, FLAG_WRITE, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Sets a group's last delivered id.")
 declare(b"xpending", xpending, -3, FLAG_READ, 1, 1, 1, GROUP_STREAM, b"5.0.0",
         b"Lists the entries that are delivered but not acknowledged.")

@@ -4,18 +4,16 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memcpy
 
-from tenure._redis.call cimport (
-    FLAG_READ, GROUP_STREAM, Call, date_of_time, is_word, reply_array, reply_bulk, reply_error, reply_integer, reply_map,
-    reply_nil, reply_text, take_integer,
+from tenure._redis.compiled cimport (
+    FLAG_READ, GROUP_STREAM, Call, date_of_time, declare, is_word, reply_array, reply_bulk, reply_error, reply_help,
+    reply_integer, reply_map, reply_nil, reply_text, take_integer,
 )
-from tenure._redis.commands.stream_progress cimport reply_lag
-from tenure._redis.encodings.stream_records cimport (
+from tenure._redis.encodings.compiled cimport (
     CONSUMER_RECORD, ENTRY_RECORD, GROUP_RECORD, HELD_RECORD, NAME_RECORD, PENDING_RECORD, Consumer, Group, Pending,
     RecordKey, Stream, consumer_key, entries_count, entry_at_end, group_find, group_key, id_in, id_of, kind_key, name_in,
     pending_find, record_at, record_find, records_count, records_seek, reply_entry, reply_id, stream_open,
 )
-from tenure._redis.table cimport declare, reply_help
-from tenure._store.state.elements cimport Element, Walk, elements_count, walk_next
+from tenure._store.state.compiled cimport Element, Walk, elements_count, walk_next
 
 
 cdef bint open_stream(Call* c, Stream* s) noexcept nogil:
@@ -254,12 +252,8 @@ cdef void stream(Call* c) noexcept nogil:
         reply_entry_at_end(c, &s, True)
 
 
-cdef void help_(Call* c) noexcept nogil:
-    reply_help(c)
-
-
 declare(b"xinfo", NULL, -2, 0, 0, 0, 0, GROUP_STREAM, b"5.0.0", b"Describes streams.")
 declare(b"xinfo|consumers", consumers, 4, FLAG_READ, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Describes the consumers of a group.")
 declare(b"xinfo|groups", groups, 3, FLAG_READ, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Describes the groups of a stream.")
-declare(b"xinfo|help", help_, 2, FLAG_READ, 0, 0, 0, GROUP_STREAM, b"5.0.0", b"Lists the subcommands.")
+declare(b"xinfo|help", reply_help, 2, FLAG_READ, 0, 0, 0, GROUP_STREAM, b"5.0.0", b"Lists the subcommands.")
 declare(b"xinfo|stream", stream, -3, FLAG_READ, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Describes a stream.")

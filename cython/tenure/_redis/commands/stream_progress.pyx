@@ -1,8 +1,14 @@
-"""Computes a consumer group's read count and lag from the stream's counters."""
+"""A consumer group's progress in a stream: how many entries it has read, and its lag.
 
-from tenure._redis.call cimport reply_integer, reply_nil
-from tenure._redis.encodings.stream_records cimport entries_count, entry_at_end, id_compare, id_in, id_is_zero
-from tenure._store.state.elements cimport Element
+Both follow from the stream's counters, unless a deletion has left a gap. Like Redis, this module then reports "unknown"
+instead of counting entries.
+"""
+
+from libc.stdint cimport int64_t
+
+from tenure._redis.compiled cimport Call, reply_integer, reply_nil
+from tenure._redis.encodings.compiled cimport Group, Id, Stream, entries_count, entry_at_end, id_compare, id_in, id_is_zero
+from tenure._store.state.compiled cimport Element
 
 
 cdef bint deleted_behind(const Stream* s, Id id) noexcept nogil:
@@ -15,6 +21,7 @@ cdef bint deleted_behind(const Stream* s, Id id) noexcept nogil:
 
 
 cdef int64_t entries_up_to(const Stream* s, Id id) noexcept nogil:
+    """The number of entries ever added up to and including `id`, or -1 if it is unknown."""
     cdef int64_t added = <int64_t>s.head.added, count = <int64_t>entries_count(s)
     cdef int order = id_compare(id, s.head.last)
     cdef Element first
@@ -32,6 +39,7 @@ cdef int64_t entries_up_to(const Stream* s, Id id) noexcept nogil:
 
 
 cdef void count_read(const Stream* s, Group* group, Id id) noexcept nogil:
+    """Call when the group gets its next entry, `id`."""
     if group.read >= 0 and not deleted_behind(s, id):
         group.read += 1
     elif s.head.added:

@@ -1,8 +1,8 @@
-"""Resolves `$` and `+` in a blocking XREAD to ids before the command goes to the leader. Any thread."""
+# Resolves `$` and `+` in a blocking XREAD to ids before the command goes to the leader. Any thread.
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport Call
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport Call
+from tenure._store.tree.compiled cimport Key
 
 cdef struct FixedIds:
     Vec[Key] arguments          # empty: the call's own arguments need no change

@@ -5,21 +5,19 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.blocked cimport noted, still_lacks, wait_for
-from tenure._redis.call cimport (
-    FLAG_BLOCKING, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, is_word, parse_integer,
-    reply_array, reply_array_around, reply_bulk, reply_error, reply_map_around, reply_nil_array, reply_syntax, take_integer,
+from tenure._redis.compiled cimport (
+    FLAG_BLOCKING, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, declare, is_word, noted,
+    parse_integer, reply_array, reply_array_around, reply_bulk, reply_error, reply_map_around, reply_nil_array, reply_syntax,
+    still_lacks, take_integer, wait_for,
 )
-from tenure._redis.commands.stream_progress cimport count_read
-from tenure._redis.encodings.stream_records cimport (
+from tenure._redis.encodings.compiled cimport (
     ENTRY_RECORD, HELD_RECORD, Consumer, Group, Id, Pending, RecordKey, Stream, consumer_key, consumer_seen, entries_between,
     entry_at_end, entry_key, group_find, group_put, held_key, id_compare, id_in, id_of, id_step, kind_key, pending_find,
     pending_put, record_at, record_find, records_below, records_count, records_seek, reply_entry, reply_id, stream_open,
     stream_read, take_id,
 )
-from tenure._redis.table cimport declare
-from tenure._store.state.elements cimport TYPE_STREAM, Element, Walk, walk_next
-from tenure._store.tree.node cimport Key
+from tenure._store.state.compiled cimport TYPE_STREAM, Element, Walk, walk_next
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     ID_BYTES = 42               # two numbers, a hyphen and the terminating zero

@@ -5,19 +5,18 @@
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, date_of_time, is_word, reply_array,
-    reply_error, reply_integer, reply_nil, reply_nil_array, reply_ok, reply_syntax, reply_wrong_arity, take_integer,
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, announce_changes, date_of_time, declare,
+    is_word, reply_array, reply_error, reply_integer, reply_nil, reply_nil_array, reply_ok, reply_syntax, reply_wrong_arity,
+    take_integer,
 )
-from tenure._redis.encodings.stream_records cimport (
+from tenure._redis.encodings.compiled cimport (
     ENTRY_RECORD, Id, RecordKey, Stream, entries_between, entries_count, entry_at_end, entry_key, entry_put, head_put,
     id_compare, id_in, id_is_zero, id_of, id_step, kind_key, parse_id, record_at, record_drop, record_find, records_below,
     records_drop, reply_entry, reply_id, stream_open, take_bound, take_id,
 )
-from tenure._redis.keyspace_events cimport announce_changes
-from tenure._redis.table cimport declare
-from tenure._store.state.elements cimport Element, Walk, walk_back, walk_next, walk_select
-from tenure._store.tree.node cimport Key
+from tenure._store.state.compiled cimport Element, Walk, walk_back, walk_next, walk_select
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     TRIMMED_AT_ONCE = 10000     # the default LIMIT of a trim with `~`

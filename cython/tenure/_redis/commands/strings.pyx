@@ -3,20 +3,16 @@
 from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
-from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STRING, Call, changed, encode_integer, find_key,
-    find_typed, is_word, parse_integer, peek_key, read_typed, reply_array, reply_bulk, reply_error, reply_integer,
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STRING, Call, announce, changed, declare, encode_integer,
+    find_key, find_typed, is_word, parse_integer, peek_key, read_typed, reply_array, reply_bulk, reply_error, reply_integer,
     reply_nil, reply_not_an_integer, reply_ok, reply_syntax, reply_wrong_arity, string_of, take_integer,
 )
-from tenure._redis.commands.expiry cimport EXPIRY_EX, EXPIRY_NONE, EXPIRY_PX, ExpiryWord, expire_at, expiry_word, take_end
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
-from tenure._redis.keyspace_events cimport announce
-from tenure._redis.table cimport declare
-from tenure._store.state.effects cimport NEVER, drop_key, end_of, put_string, set_end, splice_string
-from tenure._store.state.elements cimport TYPE_STRING
-from tenure._store.state.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_STRING
-from tenure._store.tree.node cimport Item, Key
-from tenure._store.tree.tree cimport keys_equal
+from tenure._store.state.compiled cimport (
+    NEVER, NOTIFY_GENERIC, NOTIFY_STRING, TYPE_STRING, drop_key, end_of, put_string, set_end, splice_string,
+)
+from tenure._store.tree.compiled cimport Item, Key, keys_equal
 
 
 cdef bint get_typed(Call* c, Key key) noexcept nogil:
@@ -83,7 +79,8 @@ cdef void set_(Call* c) noexcept nogil:
     cdef bint refused = False
     cdef int64_t end_ms = NEVER
     cdef Item* item
-    if not take_set_options(c, 3, True, &o) or (o.ends != EXPIRY_NONE and not take_end(c, o.ends, c.arguments[o.end_at], &end_ms)):
+    if not take_set_options(c, 3, True, &o) or (
+            o.ends != EXPIRY_NONE and not take_end(c, o.ends, c.arguments[o.end_at], &end_ms)):
         return
     if o.get or o.equal_at:
         item = read_typed(c, c.arguments[1], TYPE_STRING, &refused)

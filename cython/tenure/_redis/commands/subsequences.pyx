@@ -5,13 +5,12 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_READ, GROUP_STRING, Call, find_key, is_word, reply_array, reply_bulk, reply_error, reply_integer, reply_map,
-    reply_syntax, reply_text, string_of, take_integer,
+from tenure._redis.compiled cimport (
+    FLAG_READ, GROUP_STRING, Call, declare, find_key, is_word, reply_array, reply_bulk, reply_error, reply_integer,
+    reply_map, reply_syntax, reply_text, string_of, take_integer,
 )
-from tenure._redis.table cimport declare
-from tenure._store.state.elements cimport TYPE_STRING
-from tenure._store.tree.node cimport Item, Key
+from tenure._store.state.compiled cimport TYPE_STRING
+from tenure._store.tree.compiled cimport Item, Key
 
 cdef enum:
     MAX_TABLE_CELLS = 1 << 27        # the size limit of the table: 512 MiB

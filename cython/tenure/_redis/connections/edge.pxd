@@ -1,8 +1,8 @@
-"""Declares `RedisFrontEnd`, the Python object for a member's Redis server."""
+# Declares `RedisFrontEnd`, the Python object for a member's Redis server.
 
-from tenure._host.front_end cimport FrontCalls, FrontEnd, HostContext
-from tenure._redis.connections.state.types cimport Front
-from tenure._store.machine cimport KeyValueMachine
+from tenure._host.compiled cimport FrontCalls, FrontEnd, HostContext
+from tenure._redis.connections.state.compiled cimport Front
+from tenure._store.compiled cimport KeyValueMachine
 
 
 cdef class RedisFrontEnd(FrontEnd):

@@ -1,6 +1,4 @@
 """`RedisFrontEnd`: the Python object that configures a member's Redis server and reads its counters.
-
-Importing this module fills the table of commands.
 """
 
 cimport cython
@@ -9,20 +7,16 @@ from libc.string cimport memset
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_new
-from tenure._host.state.roster cimport ROSTER_MALFORMED
-from tenure._net.tls cimport SecureContext
-from tenure._redis.connections.front cimport front_calls, front_close, front_free, front_open
-from tenure._redis.connections.routing.cluster cimport MAP_REFUSAL, part_of
-from tenure._redis.connections.state.addresses cimport book_set_own
-from tenure._redis.connections.state.types cimport (
-    FRONT_COUNTS, MAX_IO_THREADS, FrontConfig, FrontCounts, front_count, front_count_name, front_counts_add,
+from tenure._host.state.compiled cimport ROSTER_MALFORMED
+from tenure._net.compiled cimport SecureContext
+from tenure._redis.connections.routing.compiled cimport MAP_REFUSAL, part_of
+from tenure._redis.connections.state.compiled cimport (
+    FRONT_COUNTS, MAX_IO_THREADS, FrontConfig, FrontCounts, book_set_own, front_count, front_count_name, front_counts_add,
 )
-from tenure._store.state.store cimport store_retain
+from tenure._store.state.compiled cimport store_retain
+from tenure._host.python.compiled import CoreError
 
-import tenure._redis.commands.every
-import tenure._redis.request
-import tenure._redis.connections.local.session
-from tenure._host.python.host_core import CoreError
+import tenure._redis.commands.compiled  # no-cython-lint: the import fills the table of commands
 
 DEFAULTS = {
     "max_arguments": 1 << 20, "max_argument_bytes": (32 << 20) + (1 << 16), "max_request_bytes": (64 << 20) + (1 << 17),

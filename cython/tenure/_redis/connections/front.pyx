@@ -4,6 +4,8 @@
 
 A pass serves the clients, hands their writes to the host's forwarder, and requests one ReadIndex for all unconfirmed reads.
 After apply, it sends the replies that are ready.
+
+`_host/front_end.pxd` has the callbacks that the loop uses.
 """
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint16_t, uint32_t, uint64_t
@@ -12,48 +14,34 @@ from libc.string cimport memcpy, strcmp, strlen
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.compiled cimport RANK_CLIENT, clock_monotonic_ns, takes_reserve
 from tenure._core.posix cimport (
     EAGAIN, EINTR, EPOLLIN, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, close, descriptor_limit, errno,
 )
-from tenure._core.reserve cimport RANK_CLIENT, takes_reserve
-from tenure._host.front_end cimport FIRST_FRONT_TAG, front_data_kind
+from tenure._host.compiled cimport FIRST_FRONT_TAG, FrontCalls, HostContext, front_data_kind
+from tenure._net.compiled cimport TlsContext, tcp_resolve, tls_context_release, tls_context_retain, tls_new
 from tenure._net.socket cimport (
     ECONNABORTED, EINVAL, ENOMEM, MSG_NOSIGNAL, SHUT_RDWR, SOCK_CLOEXEC, SOCK_NONBLOCK, SOCK_STREAM, SOL_SOCKET, SOMAXCONN,
-    SO_REUSEADDR, accept4, bind, getsockname, listen, ntohs, send, shutdown, sockaddr, sockaddr_in, sockaddr_storage,
-    socket, socklen_t,
+    SO_REUSEADDR, accept4, bind, getsockname, listen, ntohs, send, shutdown, sockaddr, sockaddr_in, sockaddr_storage, socket,
+    socklen_t,
 )
-from tenure._net.tcp cimport tcp_resolve
-from tenure._net.tls cimport TlsContext, tls_context_release, tls_context_retain, tls_new
 from tenure._raft.state cimport Raft
-from tenure._redis.connections.clients cimport (
-    client_new, notice_redirection, set_option, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new,
-    side_on_event, side_serve, side_tick, side_wants_ticks, token_of, watch,
-)
+from tenure._redis.compiled cimport random_below
 from tenure._redis.connections.diagnostics.monitor_lines cimport monitors_free, monitors_new
 from tenure._redis.connections.diagnostics.slow_commands cimport slow_commands_free, slow_commands_new
-from tenure._redis.connections.local.authentication cimport notice_users
+from tenure._redis.connections.local.compiled cimport notice_users
+from tenure._redis.connections.pushes.compiled cimport front_listen, hear, learn_subscribers, report_subscribers
 from tenure._redis.connections.pushes.subscribers cimport subscribers_free, subscribers_new, subscribers_news
-from tenure._redis.connections.pushes.subscriptions cimport front_listen, hear, learn_subscribers, report_subscribers
-from tenure._redis.connections.requests.ops cimport (
+from tenure._redis.connections.requests.compiled cimport (
     ops_end, ops_release, ops_stop, ops_submit, ops_tick, ops_turn_away, ops_waiting, ops_wake_polls,
 )
-from tenure._redis.connections.routing.redirection cimport publish_standing
-from tenure._redis.connections.state.addresses cimport (
-    MemberAddress, addresses_equal, addresses_in, addresses_leader, addresses_new, book_data, book_greet, book_release,
-    is_connected,
+from tenure._redis.connections.routing.compiled cimport publish_standing
+from tenure._redis.connections.state.compiled cimport (
+    LISTENER_SLOT, SLOT_BITS, Client, ClientSide, Front, FrontConfig, MemberAddress, addresses_equal, addresses_in,
+    addresses_leader, addresses_new, book_data, book_greet, book_release, directory_free, directory_new, front_gauges_free,
+    front_gauges_new, front_orders_free, front_orders_new, is_connected, op_last_reference,
 )
-from tenure._redis.connections.state.client_directory cimport directory_free, directory_new
-from tenure._redis.connections.state.types cimport (
-    LISTENER_SLOT, SLOT_BITS, Client, ClientSide, front_gauges_free, front_gauges_new, front_orders_free, front_orders_new,
-    op_last_reference,
-)
-from tenure._redis.connections.threads cimport (
-    threads_admit, threads_answer, threads_close, threads_end, threads_free, threads_have_mail, threads_least_loaded,
-    threads_note_news, threads_open, threads_start, threads_take, threads_tell_news, threads_tell_addresses, threads_wake,
-)
-from tenure._redis.random cimport random_below
-from tenure._store.state.store cimport store_listen_no_more, store_release, store_retain, store_time_ms
+from tenure._store.state.compiled cimport Store, store_listen_no_more, store_release, store_retain, store_time_ms
 
 cdef const char* USUAL_NAME = b"mymaster"               # the name that most examples for Sentinel clients use
 
@@ -180,6 +168,11 @@ cdef void give_names(Front* f) noexcept nogil:
 
 cdef Front* front_open(
         const FrontConfig* config, const HostContext* context, Store* store, int* failure) noexcept nogil:
+    """Creates the front end and starts to listen. Call this before the loop starts. Copies the strings that the
+    configuration points to. On failure, returns null with an errno in `failure`. The front end starts with one
+    reference, and `front_free` releases one. After `front_close`, the gauges stay readable until the last reference is
+    released.
+    """
     cdef Front* f = <Front*>calloc(1, sizeof(Front))
     failure[0] = ENOMEM
     if f == NULL:

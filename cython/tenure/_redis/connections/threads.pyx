@@ -28,30 +28,24 @@ from libc.stdlib cimport calloc, free
 from libcpp.atomic cimport memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release
 
 from tenure._core.blob cimport Blob, blob_copy, blob_release, blob_retain
-from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.compiled cimport (
+    PUSHED, clock_monotonic_ns, loop_wakeup_arm, loop_wakeup_close, loop_wakeup_disarm, loop_wakeup_drain,
+    loop_wakeup_notify, loop_wakeup_open, queue_capacity, queue_free, queue_open, queue_pop_batch, queue_push, queue_size,
+)
 from tenure._core.posix cimport (
-    EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLLIN, STACK_BYTES, close, epoll_create1, epoll_event, epoll_wait, errno, pthread_join,
+    EPOLLIN, EPOLL_CLOEXEC, EPOLL_CTL_ADD, STACK_BYTES, close, epoll_create1, epoll_event, epoll_wait, errno, pthread_join,
     thread_start,
 )
-from tenure._core.queue cimport PUSHED, queue_capacity, queue_free, queue_open, queue_pop_batch, queue_push, queue_size
 from tenure._core.vec cimport Vec
-from tenure._core.wakeup cimport (
-    loop_wakeup_arm, loop_wakeup_close, loop_wakeup_disarm, loop_wakeup_drain, loop_wakeup_notify, loop_wakeup_open,
-)
 from tenure._net.socket cimport ENOMEM
-from tenure._redis.connections.clients cimport (
-    client_drop, notice_redirection, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new,
-    side_on_event, side_serve, side_tick, side_wants_ticks, watch,
+from tenure._redis.connections.local.compiled cimport notice_users, visit_side
+from tenure._redis.connections.pushes.compiled cimport hear
+from tenure._redis.connections.requests.compiled cimport op_answered, op_begin, ops_end
+from tenure._redis.connections.state.compiled cimport (
+    Client, ClientSide, Front, Op, OpChain, chain_add, directory_has_mail, front_inbox_free, front_inbox_new,
+    side_thread_free, side_thread_new,
 )
-from tenure._redis.connections.local.authentication cimport notice_users
-from tenure._redis.connections.local.client_commands cimport visit_side
-from tenure._redis.connections.pushes.subscriptions cimport hear
-from tenure._redis.connections.requests.ops cimport op_answered, op_begin, ops_end
-from tenure._redis.connections.state.client_directory cimport directory_has_mail
-from tenure._redis.connections.state.types cimport (
-    Op, OpChain, chain_add, front_inbox_free, front_inbox_new, side_thread_free, side_thread_new,
-)
-from tenure._store.state.store cimport store_time_ms
+from tenure._store.state.compiled cimport store_time_ms
 
 cdef extern from "<unistd.h>" nogil:
     int usleep(unsigned int microseconds) noexcept
@@ -203,6 +197,7 @@ cdef void* thread_body(void* argument) noexcept nogil:
 # --------------------------------------------------------------------------------------------------------- the loop
 
 cdef ClientSide* threads_least_loaded(Front* f) noexcept nogil:
+    """On the loop: chooses the thread with the fewest clients for a new client; null if none can take it now."""
     cdef ClientSide* least = NULL
     cdef ClientSide* s
     cdef uint64_t clients, fewest = 0
@@ -225,6 +220,7 @@ cdef void threads_admit(ClientSide* s, Client* client) noexcept nogil:
 
 
 cdef void threads_take(Front* f) noexcept nogil:
+    """Begins the ops that the threads have handed over."""
     cdef void* taken[MAX_CHAINS]
     cdef size_t count, i
     cdef Op* op
@@ -241,10 +237,12 @@ cdef void threads_take(Front* f) noexcept nogil:
 
 
 cdef bint threads_have_mail(const Front* f) noexcept nogil:
+    """Whether the threads have handed anything over. Also call it after arming the wakeup."""
     return f.inbox != NULL and queue_size(&f.inbox.queue) != 0
 
 
 cdef bint threads_answer(Front* f) noexcept nogil:
+    """Hands settled ops back to their threads. Returns True if some must wait because a queue is full."""
     cdef OpChain* chain
     cdef uint32_t i
     if f.answered_count == 0:
@@ -259,6 +257,7 @@ cdef bint threads_answer(Front* f) noexcept nogil:
 
 
 cdef void threads_tell_addresses(Front* f, Blob* table, bint wake) noexcept nogil:
+    """Gives each thread a new address table. `wake`: at once, not at its next pass."""
     cdef uint32_t i
     for i in range(1, f.sides_count):
         # acq_rel: the thread that takes the table sees all of its bytes. An older table that was not taken is released.
@@ -268,12 +267,16 @@ cdef void threads_tell_addresses(Front* f, Blob* table, bint wake) noexcept nogi
 
 
 cdef void threads_wake(Front* f) noexcept nogil:
+    """Wakes the threads so that they notice changes, such as changed users."""
     cdef uint32_t i
     for i in range(1, f.sides_count):
         loop_wakeup_notify(&f.sides[i].thread.wakeup)
 
 
 cdef void threads_note_news(Front* f) noexcept nogil:
+    """Queues the messages in `Front.news` for each thread. `threads_tell_news` hands them over, and returns True if some
+    must wait because a queue is full.
+    """
     cdef Blob* news
     cdef uint32_t i
     if f.sides_count == 1:
@@ -321,6 +324,7 @@ cdef bint all_quiet(Front* f) noexcept nogil:
 
 
 cdef void threads_end(Front* f) noexcept nogil:
+    """Call at the loop's end, after `ops_end`. Answers whatever still arrives, until every thread is quiet."""
     cdef bint quiet, left
     # First hand back all ops, including fan-outs in transit, so that none is sent to a thread that has ended.
     while threads_answer(f):
@@ -357,6 +361,10 @@ cdef int side_open(Front* f, uint32_t number) noexcept nogil:
 
 
 cdef int threads_open(Front* f) noexcept nogil:
+    """Allocates the threads' state, for `threads_start`, before the loop starts. Both return 0 or an errno.
+
+    `threads_close` also cleans up after a failure.
+    """
     cdef uint32_t i
     cdef int code
     if f.config.io_threads == 0:
@@ -401,6 +409,7 @@ cdef void name_of(char* name, uint32_t number) noexcept nogil:
 
 
 cdef void threads_close(Front* f) noexcept nogil:
+    """Stops and joins the threads that were started. Call this after the loop has ended, or if it never started."""
     cdef ClientSide* s
     cdef uint32_t i
     cdef void* client

@@ -1,7 +1,6 @@
-"""Geohashes as sorted-set scores: 26 bits each of latitude and longitude, interleaved, highest first.
-
-Nearby points mostly have close scores, so an area is a few score intervals. As in Redis, the Earth is a sphere.
-"""
+# Geohashes as sorted-set scores: 26 bits each of latitude and longitude, interleaved, highest first.
+#
+# Nearby points mostly have close scores, so an area is a few score intervals. As in Redis, the Earth is a sphere.
 
 from libc.stdint cimport uint32_t, uint64_t
 

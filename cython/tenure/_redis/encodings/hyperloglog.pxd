@@ -1,21 +1,20 @@
-"""HyperLogLog: estimates the number of distinct elements from 16384 registers of 6 bits, within about 0.8 percent.
+# HyperLogLog: estimates the number of distinct elements from 16384 registers of 6 bits, within about 0.8 percent.
+#
+# The value is a string in Redis's format, so it can be copied to and from Redis:
+#
+#     "HYLL", encoding u8 (0 dense, 1 sparse), 3 bytes unused, the cached count u64 (highest bit set: invalid)
+#
+#     dense      the registers, the lowest bits first
+#     sparse     runs: 00nnnnnn, n + 1 zeros; 01nnnnnn nnnnnnnn, the same; 1vvvvvnn, n + 1 times v + 1
+#
+# An element's hash selects a register, which keeps the longest run of zeros seen in the rest of the hash. The estimator is
+# O. Ertl's (New cardinality estimation algorithms for HyperLogLog sketches, 2017). The cached count is never used here,
+# because updating it would turn every read into a write.
 
-The value is a string in Redis's format, so it can be copied to and from Redis:
-
-    "HYLL", encoding u8 (0 dense, 1 sparse), 3 bytes unused, the cached count u64 (highest bit set: invalid)
-
-    dense      the registers, the lowest bits first
-    sparse     runs: 00nnnnnn, n + 1 zeros; 01nnnnnn nnnnnnnn, the same; 1vvvvvnn, n + 1 times v + 1
-
-An element's hash selects a register, which keeps the longest run of zeros seen in the rest of the hash. The estimator is
-O. Ertl's (New cardinality estimation algorithms for HyperLogLog sketches, 2017). The cached count is never used here,
-because updating it would turn every read into a write.
-"""
-
-from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     REGISTERS = 16384

@@ -1,14 +1,12 @@
-"""Redis's listpack: short strings and numbers one after the other.
+# Redis's listpack: short strings and numbers one after the other.
+#
+#     listpack   size u32, count u16, elements, FF
+#     element    0nnnnnnn; 10llllll bytes; 110nnnnn n8; 1110llll l8 bytes; F0 l32 bytes; F1 n16; F2 n24; F3 n32; F4 n64
+#                followed by its size, for reading backwards
 
-    listpack   size u32, count u16, elements, FF
-    element    0nnnnnnn; 10llllll bytes; 110nnnnn n8; 1110llll l8 bytes; F0 l32 bytes; F1 n16; F2 n24; F3 n32; F4 n64
-               followed by its size, for reading backwards
-"""
+from libc.stdint cimport int64_t
 
-from libc.stdint cimport int64_t, uint32_t
-
-from tenure._redis.encodings.rdb cimport Reading, Writing
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 cdef struct ListpackItem:
     Key bytes                   # null if the element is an integer
@@ -19,8 +17,3 @@ cdef void listpack_begin(Reading* r, Key bytes) noexcept nogil
 cdef bint listpack_next(Reading* r, ListpackItem* item) noexcept nogil  # False at the end, or if the listpack is damaged
 cdef int64_t listpack_number(Reading* r) noexcept nogil                 # the next element, which must be a number
 cdef Key listpack_bytes(ListpackItem* item) noexcept nogil              # valid until the item is moved
-
-# To write a listpack, put its elements first. `listpack_end` then inserts the header before them.
-cdef void listpack_put(Writing* w, Key bytes) noexcept nogil
-cdef void listpack_put_number(Writing* w, int64_t number) noexcept nogil
-cdef void listpack_end(Writing* w, uint32_t count) noexcept nogil   # `w` must hold only this listpack's elements

@@ -1,10 +1,9 @@
 """Reads and writes listpacks, Redis's compact encoding of short sequences in dumps."""
 
-from libc.stdint cimport uint16_t, uint64_t, uint8_t
+from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memmove
 
-from tenure._redis.call cimport encode_integer, parse_integer
-from tenure._redis.encodings.rdb cimport read_bytes, read_little, reading_begin, write_bytes
+from tenure._redis.compiled cimport encode_integer, parse_integer
 
 cdef enum:
     HEAD_BYTES = 6
@@ -106,6 +105,7 @@ cdef void write_size(Writing* w, uint64_t size) noexcept nogil:
 
 
 cdef void listpack_put(Writing* w, Key bytes) noexcept nogil:
+    """To write a listpack, put its elements first. `listpack_end` then inserts the header before them."""
     cdef uint8_t head[5]
     cdef uint32_t size = 1
     if bytes.size < 64:
@@ -137,6 +137,7 @@ cdef void listpack_put_number(Writing* w, int64_t number) noexcept nogil:
 
 
 cdef void listpack_end(Writing* w, uint32_t count) noexcept nogil:
+    """`w` must hold only this listpack's elements."""
     cdef uint8_t head[HEAD_BYTES]
     cdef uint32_t size
     cdef uint16_t known = <uint16_t>min(count, <uint32_t>0xFFFF)

@@ -1,19 +1,18 @@
-"""Positions: the keys that order a list's elements. A position exists before, after and between any others.
-
-    position = a whole number, encoded so that bytes order as numbers do, and then any bytes that make it lie between
-    two others
-
-    number 0: 80.  n > 0: 80 + the byte count of n, then n in big-endian.  n < 0: 80 - the byte count of -n, then
-    -n in big-endian with its bits inverted
-
-A list that grows at its ends has positions of 1 to 5 bytes. Inserting a million times before or after one element makes
-the positions a few bytes longer. Always inserting between the two newest elements adds a bit each time, until the
-neighbours are renumbered.
-"""
+# Positions: the keys that order a list's elements. A position exists before, after and between any others.
+#
+#     position = a whole number, encoded so that bytes order as numbers do, and then any bytes that make it lie between
+#     two others
+#
+#     number 0: 80.  n > 0: 80 + the byte count of n, then n in big-endian.  n < 0: 80 - the byte count of -n, then
+#     -n in big-endian with its bits inverted
+#
+# A list that grows at its ends has positions of 1 to 5 bytes. Inserting a million times before or after one element makes
+# the positions a few bytes longer. Always inserting between the two newest elements adds a bit each time, until the
+# neighbours are renumbered.
 
 from libc.stdint cimport int64_t, uint32_t
 
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 cdef struct Position:
     char bytes[256]

@@ -1,7 +1,7 @@
 """Computes list positions: the next at either end, and one between two others."""
 
-from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
-from libc.stdlib cimport abs
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
+from libc.stdlib cimport abs as int_abs
 
 cdef enum:
     ZERO = 0x80
@@ -97,7 +97,7 @@ cdef bint count_down(Key high, uint32_t kept, Position* into) noexcept nogil:
 
 cdef bint position_between(Key low, Key high, Position* into) noexcept nogil:
     """An added suffix never ends in a zero byte, so a position between `low` and `high` always exists."""
-    cdef uint32_t number_size = 1 + <uint32_t>abs(<int>byte_at(low, 0) - ZERO), at = 0
+    cdef uint32_t number_size = 1 + <uint32_t>int_abs(<int>byte_at(low, 0) - ZERO), at = 0
     if number_of(low) + 1 < number_of(high):
         position_step(low, 1, into)
         return True

@@ -1,15 +1,14 @@
-"""The primitives of RDB, the format in which Redis dumps values.
+# The primitives of RDB, the format in which Redis dumps values.
+#
+#     length     00nnnnnn; 01nnnnnn n8; 80 n32; 81 n64, the highest byte first
+#     string     length, bytes; or C0 n8, C1 n16, C2 n32: the number, as text; or C3, packed length, length, packed (LZF)
+#
+# A reader never reads past the end of its input. On malformed input, it sets `bad`.
 
-    length     00nnnnnn; 01nnnnnn n8; 80 n32; 81 n64, the highest byte first
-    string     length, bytes; or C0 n8, C1 n16, C2 n32: the number, as text; or C3, packed length, length, packed (LZF)
-
-A reader never reads past the end of its input. On malformed input, it sets `bad`.
-"""
-
-from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 cdef enum Value:
     # The type byte before a value.

@@ -1,16 +1,12 @@
 """Reads and writes RDB lengths and strings, including LZF decompression."""
 
-from libc.stdint cimport UINT32_MAX, int16_t, int32_t, int8_t
+from libc.stdint cimport UINT32_MAX, int8_t, int16_t, int32_t, int64_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset
 
-from tenure._redis.call cimport encode_integer
-from tenure._store.state.changes cimport MAX_VALUE
-from tenure._store.tree.space cimport swapped64
-
-cdef Key NOTHING
-NOTHING.bytes = b""
-NOTHING.size = 0
+from tenure._redis.compiled cimport encode_integer
+from tenure._store.state.compiled cimport MAX_VALUE
+from tenure._store.tree.compiled cimport swapped64
 
 cdef uint64_t remainders[256]               # the table of CRC-64/Jones, lowest bit first
 
@@ -155,7 +151,7 @@ cdef Key read_packed(Reading* r) noexcept nogil:
     cdef Key string
     if into == NULL or not unpack(bytes, bytes + packed, into, size):
         r.bad = True
-        return NOTHING
+        return Key(b"", 0)
     string.bytes = into
     string.size = <uint32_t>size
     return string
@@ -167,7 +163,7 @@ cdef Key read_number(Reading* r, uint8_t kind) noexcept nogil:
     cdef int64_t value = <int8_t>bits if kind == 0 else <int16_t>bits if kind == 1 else <int32_t>bits
     cdef Key string
     if into == NULL:
-        return NOTHING
+        return Key(b"", 0)
     string.bytes = into
     string.size = encode_integer(value, into)
     return string
@@ -184,7 +180,7 @@ cdef Key read_string(Reading* r) noexcept nogil:
     size = read_length_after(r, first)
     string.bytes = <const char*>read_bytes(r, size)
     string.size = <uint32_t>size
-    return string if string.bytes != NULL else NOTHING
+    return string if string.bytes != NULL else Key(b"", 0)
 
 
 # ------------------------------------------------------------------------------------------------------------- writing

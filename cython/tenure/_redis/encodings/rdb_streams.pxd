@@ -1,11 +1,7 @@
-"""A stream in a dump: nodes of entries, the stream's metadata, then the groups with their pending entries and consumers.
-
-    node       master id, then a listpack: entry count, deleted count, master field count, master fields, 0, entries
-    entry      flags (1 deleted, 2 has the master fields), id minus the master id, fields and values, element count
-"""
-
-from tenure._redis.encodings.rdb cimport Reading, Value, Writing
-from tenure._redis.encodings.stream_records cimport Stream
+# A stream in a dump: nodes of entries, the stream's metadata, then the groups with their pending entries and consumers.
+#
+#     node       master id, then a listpack: entry count, deleted count, master field count, master fields, 0, entries
+#     entry      flags (1 deleted, 2 has the master fields), id minus the master id, fields and values, element count
 
 cdef void stream_write(Writing* w, const Stream* s) noexcept nogil
 # With `applies`, stores the stream under its key, which must not exist. Otherwise only validates the dump. Returns False if

@@ -4,24 +4,9 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport date_of_time, time_of_date
-from tenure._redis.encodings.listpacks cimport (
-    ListpackItem, listpack_begin, listpack_bytes, listpack_end, listpack_next, listpack_number, listpack_put,
-    listpack_put_number,
-)
-from tenure._redis.encodings.rdb cimport (
-    VALUE_STREAM, VALUE_STREAM_3, VALUE_STREAM_4, VALUE_STREAM_5, read_length, read_little, read_string, write_bytes,
-    write_length, write_string,
-)
-from tenure._redis.encodings.stream_records cimport (
-    CONSUMER_RECORD, ENTRY_RECORD, GROUP_RECORD, HELD_RECORD, PENDING_RECORD, Consumer, Group, Id, Pending, RecordKey,
-    consumer_key, consumer_put, entries_count, entry_at_end, entry_put, group_key, group_put, head_put, id_compare, id_in,
-    id_of, kind_key, name_in, pending_put, record_at, records_count, records_seek,
-)
-from tenure._store.state.elements cimport Element, Walk, walk_next
-from tenure._store.tree.codec cimport Reader, take_bytes, take_number
-from tenure._store.tree.node cimport Key
-from tenure._store.tree.space cimport swapped64
+from tenure._redis.compiled cimport date_of_time, time_of_date
+from tenure._store.state.compiled cimport Element, Walk, walk_next
+from tenure._store.tree.compiled cimport Key, Reader, swapped64, take_bytes, take_number
 
 cdef enum:
     NODE_ENTRIES = 100

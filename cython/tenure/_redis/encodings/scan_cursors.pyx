@@ -1,8 +1,7 @@
 """Issues scan cursors, remembers recent ones, and finds the key of a cursor that is not remembered."""
 
-from tenure._store.tree.node cimport item_key
-from tenure._store.tree.tree cimport (
-    cursor_back, cursor_item, cursor_next, cursor_seek, cursor_select, key_compare, tree_count, tree_rank,
+from tenure._store.tree.compiled cimport (
+    cursor_back, cursor_item, cursor_next, cursor_seek, cursor_select, item_key, key_compare, tree_count, tree_rank,
 )
 
 

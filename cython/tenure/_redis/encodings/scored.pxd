@@ -1,16 +1,15 @@
-"""The encoding of sorted-set elements, and the lists of scored members that commands build.
-
-    element    the score (8 bytes that order like numbers: the sign bit flipped, negative numbers inverted), member
-
-Negative zero is stored as zero, and a score is never NaN.
-"""
+# The encoding of sorted-set elements, and the lists of scored members that commands build.
+#
+#     element    the score (8 bytes that order like numbers: the sign bit flipped, negative numbers inverted), member
+#
+# Negative zero is stored as zero, and a score is never NaN.
 
 from libc.stdint cimport uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport Call
-from tenure._store.state.elements cimport Element
-from tenure._store.tree.node cimport Item, Key
+from tenure._redis.compiled cimport Call
+from tenure._store.state.compiled cimport Element
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     SCORE_BYTES = 8

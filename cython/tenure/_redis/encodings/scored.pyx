@@ -3,11 +3,9 @@
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memcpy, memset
 
-from tenure._redis.call cimport changed, reply_array, reply_bulk, reply_float, reply_integer
-from tenure._store.state.effects cimport drop_key, put_element
-from tenure._store.state.elements cimport TYPE_SORTED_SET
-from tenure._store.tree.space cimport swapped64
-from tenure._store.tree.tree cimport key_compare
+from tenure._redis.compiled cimport changed, reply_array, reply_bulk, reply_float, reply_integer
+from tenure._store.state.compiled cimport TYPE_SORTED_SET, drop_key, put_element
+from tenure._store.tree.compiled cimport key_compare, swapped64
 
 cdef extern from "<algorithm>" namespace "std" nogil:
     void sort(Scored* begin, Scored* end, bint (*before)(Scored a, Scored b) noexcept nogil) noexcept
@@ -16,10 +14,6 @@ cdef enum:
     SHORT_MEMBER = 248
 
 cdef uint64_t SIGN = <uint64_t>1 << 63
-
-cdef Key NOTHING
-NOTHING.bytes = b""
-NOTHING.size = 0
 
 
 cdef uint64_t score_order(double score) noexcept nogil:
@@ -55,7 +49,7 @@ cdef bint put_scored(Call* c, Key key, Key member, double score) noexcept nogil:
         element.borrow(short_one, sizeof(short_one))
     encode_order(score_order(score), order)
     done = changed(c, element.append(order, SCORE_BYTES) and element.append(member.bytes, member.size) and put_element(
-        &c.store.head, c.database, key, TYPE_SORTED_SET, Key(element.data, <uint32_t>element.size), NOTHING))
+        &c.store.head, c.database, key, TYPE_SORTED_SET, Key(element.data, <uint32_t>element.size), Key(b"", 0)))
     element.release()
     return done
 

@@ -1,22 +1,21 @@
-"""The layout of a stream in the store: one collection, whose elements are records of several kinds.
-
-    00                                  the head: the last id, the highest deleted id, the number of entries ever added
-    01 id                               an entry: its fields and their values
-    02 name                             a consumer group: its last delivered id
-    03 group name                       a consumer: its number, and when it was last seen
-    04 group consumer                   a consumer's name, by its number
-    05 group id                         a pending (unacknowledged) entry: its consumer, delivery time and delivery count
-    06 group consumer id                the index of pending entries by consumer; no value
-
-An id is two numbers of 8 bytes. Groups and consumers have numbers of 4 bytes, which are never reused. So the record of
-a pending entry is small. All numbers are big-endian, so the records of each kind are sorted.
-"""
+# The layout of a stream in the store: one collection, whose elements are records of several kinds.
+#
+#     00                                  the head: the last id, the highest deleted id, the number of entries ever added
+#     01 id                               an entry: its fields and their values
+#     02 name                             a consumer group: its last delivered id
+#     03 group name                       a consumer: its number, and when it was last seen
+#     04 group consumer                   a consumer's name, by its number
+#     05 group id                         a pending (unacknowledged) entry: its consumer, delivery time and delivery count
+#     06 group consumer id                the index of pending entries by consumer; no value
+#
+# An id is two numbers of 8 bytes. Groups and consumers have numbers of 4 bytes, which are never reused. So the record of
+# a pending entry is small. All numbers are big-endian, so the records of each kind are sorted.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._redis.call cimport Call
-from tenure._store.state.elements cimport Element, Walk
-from tenure._store.tree.node cimport Item, Key
+from tenure._redis.compiled cimport Call
+from tenure._store.state.compiled cimport Element, Walk
+from tenure._store.tree.compiled cimport Item, Key
 
 cdef enum Kind:
     HEAD_RECORD = 0
@@ -117,7 +116,6 @@ cdef bint pending_find(const Stream* s, uint64_t group, Id id, Pending* pending)
 
 # ---- changes. These return False if the store is full.
 
-cdef bint record_put(Stream* s, const RecordKey* key, const void* value, uint32_t size) noexcept nogil
 cdef bint record_drop(Stream* s, const RecordKey* key) noexcept nogil
 # Removes the first `count` records with this prefix. There must be at least that many.
 cdef bint records_drop(Stream* s, const RecordKey* prefix, uint64_t count) noexcept nogil
@@ -126,7 +124,6 @@ cdef bint head_put(Stream* s) noexcept nogil
 cdef bint entry_put(Stream* s, Id id, const Key* fields, uint32_t count) noexcept nogil
 cdef bint group_put(Stream* s, Key name, const Group* group) noexcept nogil
 cdef bint group_drop(Stream* s, Key name) noexcept nogil
-cdef bint consumer_put(Stream* s, const Group* group, Key name, const Consumer* consumer) noexcept nogil
 cdef bint consumer_drop(Stream* s, const Group* group, Key name) noexcept nogil
 # Marks the named consumer as seen now, and creates it if necessary.
 cdef bint consumer_seen(Stream* s, Key group_name, Group* group, Key name, Consumer* consumer) noexcept nogil

@@ -5,14 +5,14 @@ from libc.stdio cimport snprintf
 from libc.string cimport memchr, memcmp, memcpy, memset
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
-    FLAG_READ, changed, find_key, find_typed, parse_unsigned, read_key, reply_array, reply_bulk, reply_error,
+from tenure._redis.compiled cimport (
+    FLAG_READ, announce, changed, find_key, find_typed, parse_unsigned, read_key, reply_array, reply_bulk, reply_error,
 )
-from tenure._redis.keyspace_events cimport announce
-from tenure._store.state.effects cimport drop_element, drop_range, may_have, put_element
-from tenure._store.state.elements cimport TYPE_STREAM, element_find, elements_below, walk_element, walk_seek, walk_select
-from tenure._store.state.keyspace_events cimport NOTIFY_STREAM
-from tenure._store.tree.codec cimport Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
+from tenure._store.state.compiled cimport (
+    NOTIFY_STREAM, TYPE_STREAM, drop_element, drop_range, element_find, elements_below, may_have, put_element, walk_element,
+    walk_seek, walk_select,
+)
+from tenure._store.tree.compiled cimport Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
 
 
 # ---------------------------------------------------------------------------------------------------------------- ids

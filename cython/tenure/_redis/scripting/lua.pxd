@@ -1,14 +1,11 @@
-"""The Lua C API, loaded at run time from a third-party library.
-
-lupa's extension module for LuaJIT exports the whole C API of Lua 5.1, so tenure neither builds nor ships Lua. The library is
-opened once, when this module is imported. Without the library, `lua.newstate` is null and `lua_missing` says what to install.
-Any thread may call the API, each with its own Lua state.
-
-A Lua error unwinds the C stack like an exception. So callers of these functions must hold nothing that needs freeing, and
-must run inside a protected call or a coroutine.
-"""
-
-from libc.stdint cimport int64_t
+# The Lua C API, loaded at run time from a third-party library.
+#
+# lupa's extension module for LuaJIT exports the whole C API of Lua 5.1, so tenure neither builds nor ships Lua. The library is
+# opened once, when this module is imported. Without the library, `lua.newstate` is null and `lua_missing` says what to install.
+# Any thread may call the API, each with its own Lua state.
+#
+# A Lua error unwinds the C stack like an exception. So callers of these functions must hold nothing that needs freeing, and
+# must run inside a protected call or a coroutine.
 
 ctypedef void State             # lua_State
 
@@ -121,7 +118,6 @@ cdef struct Lua:
 
 cdef Lua lua
 
-cdef const char* lua_missing() noexcept nogil           # the error for clients if LuaJIT is missing, or null
 
 cdef inline void pop(State* L, int count) noexcept nogil:
     lua.settop(L, -count - 1)

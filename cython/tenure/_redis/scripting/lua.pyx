@@ -12,6 +12,7 @@ memset(&lua, 0, sizeof(lua))
 
 
 cdef const char* lua_missing() noexcept nogil:
+    """The error for clients if LuaJIT is missing, or null."""
     return missing_library_hint
 
 
@@ -118,3 +119,9 @@ if _path is not None:
         open_library(_path)
     except ImportError:
         pass    # this lupa lacks the API or is built for another Python; scripts fail with the `missing_library_hint` error
+
+
+cdef void put_function(State* L, const char* name, Function function) noexcept nogil:
+    """Add a function to the table on top of the stack."""
+    lua.pushcclosure(L, function, 0)
+    lua.setfield(L, -2, name)

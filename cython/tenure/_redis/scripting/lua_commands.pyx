@@ -10,28 +10,15 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uintptr_t
 from libc.stdio cimport snprintf
 from libc.string cimport memchr, strcmp, strlen
 
-from tenure._redis.blocked cimport asks_to_wait
-from tenure._redis.call cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_NO_SCRIPT, FLAG_READ, FLAG_SESSION, FLAG_WRITE, GROUP_STREAM, Call, Command, date_of_time,
-    encode_integer, is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_ok, reply_simple,
-    reply_store_full,
+from tenure._redis.compiled cimport (
+    FLAG_GROWS, FLAG_MANY, FLAG_NO_SCRIPT, FLAG_READ, FLAG_SESSION, FLAG_WRITE, GROUP_STREAM, Call, Command,
+    announce_command, arity_fits, asks_to_wait, command_of, date_of_time, encode_integer, is_word, parse_integer,
+    refusal_in_script, reply_array, reply_bulk, reply_error, reply_ok, reply_simple, reply_store_full,
 )
-from tenure._redis.encodings.sha1 cimport sha1_text
-from tenure._redis.keyspace_events cimport announce_command
-from tenure._redis.ownership cimport refusal_in_script
-from tenure._redis.scripting.lua cimport (
-    LUA_FUNCTION, LUA_NIL, LUA_NUMBER, LUA_REGISTRY, LUA_STRING, LUA_TABLE, Function, State, lua, pop,
-)
-from tenure._redis.scripting.lua_interpreter cimport (
-    KEPT_NAMES, OUTCOME_FULL, OUTCOME_OPEN, OUTCOME_UNDECIDED, Interpreter, Name, interpreter_of,
-)
-from tenure._redis.scripting.lua_limits cimport check_soon_if_late, leave
-from tenure._redis.scripting.lua_replies cimport push_error, push_reply
-from tenure._redis.table cimport arity_fits, command_of
-from tenure._redis.users.users cimport ALLOWED, REFUSED_CHANNEL, REFUSED_COMMAND, Refusal, user_may
-from tenure._store.state.effects cimport WHOLE_WRITE
-from tenure._store.tree.codec cimport put_bytes, put_number
-from tenure._store.tree.node cimport OWN_DATABASE, Key
+from tenure._redis.encodings.compiled cimport sha1_text
+from tenure._redis.users.compiled cimport ALLOWED, REFUSED_CHANNEL, REFUSED_COMMAND, Refusal, user_may
+from tenure._store.state.compiled cimport WHOLE_WRITE
+from tenure._store.tree.compiled cimport OWN_DATABASE, Key, put_bytes, put_number
 
 cdef enum:
     NUMBER_BYTES = 32           # buffer size for a Lua number that is passed as an argument
@@ -41,6 +28,7 @@ cdef enum:
 # -------------------------------------------------------------------------------------------------------------- errors
 
 cdef int raise_error(State* L, const char* text) noexcept nogil:
+    """Raises {err = text}."""
     push_error(L, text, strlen(text))
     return lua.error(L)
 
@@ -541,11 +529,6 @@ cdef int register_function(State* L) noexcept nogil:
 
 # -------------------------------------------------------------------------------------------------------------- tables
 
-cdef void put_function(State* L, const char* name, Function function) noexcept nogil:
-    lua.pushcclosure(L, function, 0)
-    lua.setfield(L, -2, name)
-
-
 cdef void put_constant(State* L, const char* name, double value) noexcept nogil:
     lua.pushnumber(L, value)
     lua.setfield(L, -2, name)
@@ -569,6 +552,7 @@ cdef void push_loading_commands(State* L) noexcept nogil:
 
 
 cdef void push_commands(State* L) noexcept nogil:
+    """Push the full `redis` table. A library sees a reduced one during FUNCTION LOAD."""
     lua.createtable(L, 0, 32)
     put_common(L)
     put_function(L, b"call", call_)

@@ -1,20 +1,18 @@
-"""The Interpreter struct: one Lua state, its compiled scripts, and the script that it is running.
-
-An interpreter belongs to one thread or to one paused call, and runs one script at a time. Scripts are compiled once, and
-cached by their text and by their SHA1. `lua_sandbox.pyx` creates interpreters and keeps spare ones. `script_runs.pyx` runs
-scripts in them.
-
-    call        the command that a client sent: EVAL, FCALL
-    inner       the command that the script is running through `redis.call`
-"""
+# The Interpreter struct: one Lua state, its compiled scripts, and the script that it is running.
+#
+# An interpreter belongs to one thread or to one paused call, and runs one script at a time. Scripts are compiled once, and
+# cached by their text and by their SHA1. `lua_sandbox.pyx` creates interpreters and keeps spare ones. `script_runs.pyx` runs
+# scripts in them.
+#
+#     call        the command that a client sent: EVAL, FCALL
+#     inner       the command that the script is running through `redis.call`
 
 from libc.stdint cimport int32_t, int64_t, uint16_t, uint32_t, uint64_t, uintptr_t
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport Call, Command
-from tenure._redis.scripting.lua cimport Allocate, Hook, State, lua
-from tenure._redis.users.users cimport User
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport Call, Command
+from tenure._redis.users.compiled cimport User
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     SHA_BYTES = 40              # a SHA1 in hexadecimal
@@ -67,7 +65,7 @@ cdef struct Interpreter:
     void* allocate_data
     uint64_t used_bytes
     Hook hook
-    uint64_t paced_bytes        # the hook runs often enough for blocks of this size (lua_limits.pxd)
+    uint64_t paced_bytes        # the hook runs often enough for blocks of this size (lua_limits.pyx)
     bint hurried                # the hook is set to run at the next instruction
     Interpreter* next           # the next in the list of spare interpreters
     Vec[Script] scripts

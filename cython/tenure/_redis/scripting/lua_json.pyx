@@ -2,6 +2,8 @@
 
 Output is built in the interpreter's scratch buffer, up to MAX_TEXT bytes. Both encoding and decoding limit the depth of
 nesting. A table is encoded as an array if all its keys are positive integers and it is not too sparse.
+
+It writes and reads JSON as lua-cjson 2.1 does.
 """
 
 from libc.math cimport floor, isinf, isnan
@@ -11,12 +13,7 @@ from libc.stdlib cimport strtod
 from libc.string cimport strcmp, strlen
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport encode_integer
-from tenure._redis.scripting.lua cimport (
-    LUA_BOOLEAN, LUA_FUNCTION, LUA_NIL, LUA_NUMBER, LUA_POINTER, LUA_STRING, LUA_TABLE, Function, State, lua, pop,
-)
-from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
-from tenure._redis.scripting.lua_limits cimport look_up
+from tenure._redis.compiled cimport encode_integer
 
 cdef enum:
     MAX_TEXT = 64 << 20       # bytes of JSON
@@ -26,6 +23,7 @@ cdef enum:
 
 
 cdef void reset_json(Interpreter* i) noexcept nogil:
+    """Restores the default settings after a script changed them."""
     i.json_changed = False
     i.json_depth = i.json_decode_depth = DEFAULT_DEPTH
     i.json_precision = DEFAULT_PRECISION
@@ -620,11 +618,6 @@ cdef int encode_keep_buffer(State* L) noexcept nogil:
 cdef int new_json(State* L) noexcept nogil:
     push_json(L)
     return 1
-
-
-cdef void put_function(State* L, const char* name, Function function) noexcept nogil:
-    lua.pushcclosure(L, function, 0)
-    lua.setfield(L, -2, name)
 
 
 cdef void push_json(State* L) noexcept nogil:

@@ -1,11 +1,14 @@
-"""Paces the hook that checks a script's time, and ends scripts; see `lua_limits.pxd`."""
+"""Keeps a running script within its time and its stack.
 
-from libc.stdint cimport uintptr_t
+Lua calls a hook after a number of instructions, and the hook checks the clock. But one instruction may call a function
+that works through a whole string, table or key. So the hook runs more often once the script has a large string or table,
+and at once after a slow command. Functions whose work has no such bound count their steps.
+"""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t, uintptr_t
 from posix.time cimport CLOCK_THREAD_CPUTIME_ID, clock_gettime, timespec
 
-from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns
-from tenure._redis.scripting.lua cimport LUA_COUNT_HOOK, lua
-from tenure._redis.scripting.lua_interpreter cimport MAX_HELD_NS, MAX_STACK, OUTCOME_LATE, OUTCOME_OPEN, OUTCOME_UNDECIDED
+from tenure._core.compiled cimport clock_monotonic_coarse_ns, clock_monotonic_ns
 
 cdef enum:
     LOOK_STEPS = 4096
@@ -14,6 +17,7 @@ cdef enum:
 
 
 cdef void pace_hook(Interpreter* i, uint64_t largest_bytes) noexcept nogil:
+    """Sets the hook for the state's largest block of memory. Call it again when a block exceeds `paced_bytes`."""
     cdef int instructions = HOOK_INSTRUCTIONS
     i.paced_bytes = SMALL_BYTES
     while i.paced_bytes < largest_bytes:
@@ -25,15 +29,19 @@ cdef void pace_hook(Interpreter* i, uint64_t largest_bytes) noexcept nogil:
 
 
 cdef void check_soon_if_late(Interpreter* i) noexcept nogil:
+    """Call this after a call that may be slow. If the script is far past its time slice, the hook runs at the next
+    instruction.
+    """
     if clock_monotonic_coarse_ns() > i.slice_end_ns + MAX_HELD_NS:
         i.hurried = True
         lua.sethook(i.main, i.hook, LUA_COUNT_HOOK, 1)
 
 
 cdef int leave(State* L, Interpreter* i, Outcome outcome) noexcept nogil:
-    """Abort the script by yielding.
+    """Abort the script by yielding, from a C function that Lua called. That function must return the result.
 
-    A callback from a library function cannot yield. There, raise an error instead, and try again at every instruction.
+    Scripts cannot catch the abort. A callback from a library function cannot yield. There, raise an error instead, and
+    try again at every instruction.
     """
     if i.outcome == OUTCOME_OPEN:
         i.outcome = outcome
@@ -51,10 +59,10 @@ cdef int stop(State* L, Interpreter* i) noexcept nogil:
 
 
 cdef bint is_held(Interpreter* i, int64_t now_ns) noexcept nogil:
-    """Whether the script has overrun its time slice by too much.
+    """Whether a script that cannot be suspended has held its thread for too long.
 
-    On a busy machine, time also passes while the thread is not running. So once the limit seems exceeded, only the thread's
-    CPU time counts.
+    On a busy machine, time also passes while the thread is not running. So once the limit seems exceeded, only the
+    thread's CPU time counts.
     """
     cdef timespec own
     cdef int64_t own_ns
@@ -68,6 +76,7 @@ cdef bint is_held(Interpreter* i, int64_t now_ns) noexcept nogil:
 
 
 cdef void look_up(State* L, Interpreter* i, uint32_t steps) noexcept nogil:
+    """For long-running functions that cannot be suspended: counts `steps`, and raises a Lua error when the time is up."""
     cdef int64_t now_ns
     i.steps += min(steps, <uint32_t>LOOK_STEPS)
     if i.steps < LOOK_STEPS:
@@ -88,6 +97,7 @@ cdef void look_up(State* L, Interpreter* i, uint32_t steps) noexcept nogil:
 
 
 cdef void descend(State* L, const Interpreter* i) noexcept nogil:
+    """For functions that call back into Lua: raises an error before nested calls overflow the thread's stack."""
     cdef char here
     if i.stack_at - <uintptr_t>&here > MAX_STACK:      # the stack grows downwards
         lua.raise_(L, b"stack overflow")

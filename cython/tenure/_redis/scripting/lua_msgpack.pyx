@@ -2,15 +2,13 @@
 
 A whole number is written as an integer. A table whose keys are exactly 1 to n is an array, also when it is empty.
 Tables nested more than 16 deep are written as nil. All Lua strings are written with MessagePack's str type.
+
+It writes and reads MessagePack as lua-cmsgpack 0.4 does.
 """
 
-from libc.math cimport isinf, isnan
-from libc.stdint cimport int16_t, int32_t, int64_t, int8_t, uint32_t, uint64_t, uint8_t
+from libc.math cimport NAN, isinf, isnan
+from libc.stdint cimport int8_t, int16_t, int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcpy
-
-from tenure._redis.scripting.lua cimport LUA_BOOLEAN, LUA_NIL, LUA_NUMBER, LUA_STRING, LUA_TABLE, Function, State, lua, pop
-from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
-from tenure._redis.scripting.lua_limits cimport look_up
 
 cdef enum:
     MAX_PACKED_BYTES = 64 << 20
@@ -216,10 +214,6 @@ cdef void push_float(State* L, Packed* p, int bytes) noexcept nogil:
     lua.pushnumber(L, value)
 
 
-cdef extern from "<cmath>" nogil:
-    const double NAN
-
-
 cdef void push_packed_value(State* L, Packed* p) noexcept nogil:
     cdef uint8_t sign = take_packed(L, p, 1)[0]
     if not lua.checkstack(L, 1):
@@ -312,11 +306,6 @@ cdef int unpack_one(State* L) noexcept nogil:
 cdef int unpack_limit(State* L) noexcept nogil:
     cdef int limit = optional_integer_at(L, 2, 0), offset = optional_integer_at(L, 3, 0)
     return unpack_some(L, limit, offset, limit == 0 and offset == 0)
-
-
-cdef void put_function(State* L, const char* name, Function function) noexcept nogil:
-    lua.pushcclosure(L, function, 0)
-    lua.setfield(L, -2, name)
 
 
 cdef void push_msgpack(State* L) noexcept nogil:

@@ -1,4 +1,9 @@
-"""A matcher for Lua 5.1's patterns that obeys a script's time limit.
+"""string.find, match, gmatch and gsub for scripts, as Lua 5.1 has them, but within limits of time.
+
+Lua's own matcher backtracks and cannot be interrupted, so a pattern of thirty bytes can run for years. This one checks
+the clock.
+
+A matcher for Lua 5.1's patterns that obeys a script's time limit.
 
     item       one byte: a literal, `.`, `%a` or `[set]`; optionally followed by `*`, `+`, `-` or `?`
     (...)      a capture; `()` captures the position
@@ -10,12 +15,6 @@ A repeated item takes the longest match first (`-`: the shortest), and backtrack
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memchr, memcmp
-
-from tenure._redis.scripting.lua cimport (
-    LUA_FUNCTION, LUA_NIL, LUA_NUMBER, LUA_STRING, LUA_TABLE, LUA_UPVALUES, Function, State, lua, pop,
-)
-from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
-from tenure._redis.scripting.lua_limits cimport descend, look_up
 
 cdef extern from "<ctype.h>" nogil:
     int isalnum(int letter) noexcept
@@ -565,12 +564,8 @@ cdef void join_parts(Match* m, int parts) noexcept nogil:
     lua.pushlstring(m.state, m.interpreter.text.data, m.interpreter.text.size)
 
 
-cdef void put_function(State* L, const char* name, Function function) noexcept nogil:
-    lua.pushcclosure(L, function, 0)
-    lua.setfield(L, -2, name)
-
-
 cdef void put_patterns(State* L) noexcept nogil:
+    """Adds the functions to the `string` table, which is on top of the stack."""
     put_function(L, b"find", find)
     put_function(L, b"match", match)
     put_function(L, b"gmatch", gmatch)

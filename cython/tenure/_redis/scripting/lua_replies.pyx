@@ -6,13 +6,10 @@ from libc.stdio cimport snprintf
 from libc.stdlib cimport strtod
 from libc.string cimport memchr, strlen
 
-from tenure._net.resp cimport emit_bulk, emit_error, emit_raw
-from tenure._redis.call cimport (
-    MAX_REPLY, reply_array, reply_array_around, reply_boolean, reply_float, reply_integer, reply_map_around, reply_nil,
+from tenure._net.compiled cimport emit_bulk, emit_error, emit_raw
+from tenure._redis.compiled cimport (
+    MAX_REPLY, Call, reply_array, reply_array_around, reply_boolean, reply_float, reply_integer, reply_map_around, reply_nil,
 )
-from tenure._redis.scripting.lua cimport LUA_BOOLEAN, LUA_NIL, LUA_NUMBER, LUA_STRING, LUA_TABLE, LUA_UPVALUES, lua, pop
-from tenure._redis.scripting.lua_interpreter cimport interpreter_of
-from tenure._redis.scripting.lua_limits cimport look_up
 
 cdef enum:
     MAX_REPLY_DEPTH = 1000           # of nested arrays; Redis allows about 8000, which few clients can read
@@ -59,6 +56,7 @@ cdef void push_named(State* L, const char* name) noexcept nogil:
 
 
 cdef void push_error(State* L, const char* text, size_t size) noexcept nogil:
+    """Pushes the table {err = text}."""
     lua.createtable(L, 0, 2)
     lua.pushlstring(L, text, size)
     lua.setfield(L, -2, b"err")
@@ -143,6 +141,7 @@ cdef void push_next(State* L, Reply* r) noexcept nogil:
 
 
 cdef void push_reply(State* L, const char* reply, size_t size) noexcept nogil:
+    """Pushes the value of one complete RESP2 or RESP3 reply."""
     cdef Reply r
     r.at = reply
     r.end = reply + size
@@ -332,6 +331,9 @@ cdef void reply_elements(State* L, Call* c, int protocol, int depth) noexcept no
 
 
 cdef void reply_value(State* L, Call* c, int protocol, int depth) noexcept nogil:
+    """Replies with the value on top of the stack, and pops it. `protocol` is the version that the script chose with
+    `redis.setresp`.
+    """
     cdef int type = lua.type(L, -1)
     cdef const char* text
     cdef size_t size

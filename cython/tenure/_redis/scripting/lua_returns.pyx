@@ -3,6 +3,8 @@
 Parentheses truncate a call's results to one value. That is harmless at the top level, because only a script's first result is
 used. Inside functions, parentheses are added only to calls that return one value: functions of `redis` and `cjson`, `error`,
 and local aliases of `redis.call` that the script only ever calls. The script must already be known to compile.
+
+Unlike Lua 5.1, LuaJIT forgets the line of a tail call (`return redis.call(...)`). In parentheses, it is an ordinary call.
 """
 
 from libc.stdint cimport uint32_t
@@ -10,6 +12,7 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcmp, strlen
 
 from tenure._core.vec cimport Vec
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     MAX_NAMES = 8
@@ -207,6 +210,9 @@ cdef uint32_t mark(const char* begin, const char* end, char* marks) noexcept nog
 
 
 cdef bint keep_returns(Key text, Vec[char]* out) noexcept nogil:
+    """Writes the rewritten script to `out`, with the same line numbers. Returns False, and leaves `out` undefined, if
+    nothing needs parentheses or memory runs out.
+    """
     cdef char* marks = <char*>calloc(text.size + 2, 1)
     cdef uint32_t i, pairs = 0
     if marks != NULL:

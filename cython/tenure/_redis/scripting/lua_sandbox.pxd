@@ -1,18 +1,12 @@
-"""Creates sandboxed Lua interpreters, keeps them for reuse, and frees those that have grown too large."""
+# Creates sandboxed Lua interpreters, keeps them for reuse, and frees those that have grown too large.
 
 from libc.stdint cimport uint32_t
 
-from tenure._redis.scripting.lua cimport Hook
-from tenure._redis.scripting.lua_interpreter cimport Interpreter
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
-# An unused interpreter, from this thread's spares or new; null without memory.
-cdef Interpreter* take_interpreter(Hook hook) noexcept nogil
 cdef void give_interpreter(Interpreter* i) noexcept nogil
 # Frees this thread's spares, so that a search for leaks does not count them.
 cdef void close_spare_interpreters() noexcept nogil
-# Replaces a coroutine that was abandoned midway. False without memory.
-cdef bint renew_thread(Interpreter* i) noexcept nogil
 
 # A script's index in `scripts`, by its lower-case SHA1 or by its text; -1 if it is not there.
 cdef int find_script(Interpreter* i, Key sha, bint is_library) noexcept nogil

@@ -11,23 +11,8 @@ from libc.stdint cimport int32_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free, malloc
 from libc.string cimport memcmp, memcpy, memset, strlen
 
-from tenure._redis.random cimport random_below
-from tenure._redis.scripting.lua cimport (
-    LUA_GLOBALS, LUA_REGISTRY, LUA_STRING, LUA_TABLE, LUA_UPVALUES, Function, State, lua, pop,
-)
-from tenure._redis.scripting.lua_commands cimport push_commands, push_loading_commands
-from tenure._redis.scripting.lua_interpreter cimport (
-    KEPT_SCRIPTS, OUTCOME_OPEN, SHA_BYTES, SLOTS, Script, interpreter_of, note_stack,
-)
-from tenure._redis.scripting.lua_json cimport push_json, reset_json
-from tenure._redis.scripting.lua_limits cimport check_soon_if_late, descend, leave, pace_hook
-from tenure._redis.scripting.lua_msgpack cimport push_msgpack
-from tenure._redis.scripting.lua_patterns cimport put_patterns
-from tenure._redis.scripting.lua_replies cimport REPLY_NAMES, push_reply_names
-from tenure._redis.scripting.lua_returns cimport keep_returns
-from tenure._redis.scripting.lua_struct cimport push_struct
-from tenure._redis.scripting.script_host cimport begin_script, end_script, keep_error
-from tenure._redis.users.users cimport user_release
+from tenure._redis.compiled cimport random_below
+from tenure._redis.users.compiled cimport user_release
 
 cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
     uint64_t digest_bytes(const char* bytes, size_t size, uint64_t seed) noexcept
@@ -257,11 +242,6 @@ cdef void guard_insert(State* L) noexcept nogil:
     pop(L, 2)
 
 
-cdef void put_function(State* L, const char* name, Function function) noexcept nogil:
-    lua.pushcclosure(L, function, 0)
-    lua.setfield(L, -2, name)
-
-
 cdef void open_standard_library(State* L, Function library) noexcept nogil:
     lua.pushcclosure(L, library, 0)
     lua.call(L, 0, 0)
@@ -342,6 +322,7 @@ cdef int make_thread(State* L) noexcept nogil:
 
 
 cdef bint renew_thread(Interpreter* i) noexcept nogil:
+    """Replaces a coroutine that was abandoned midway. False without memory."""
     cdef bint done = lua.cpcall(i.main, make_thread, NULL) == 0
     lua.settop(i.main, 0)
     return done and i.thread != NULL
@@ -394,6 +375,7 @@ cdef void close_spare_interpreters() noexcept nogil:
 
 
 cdef Interpreter* take_interpreter(Hook hook) noexcept nogil:
+    """An unused interpreter, from this thread's spares or new; null without memory."""
     cdef Spare* spare = spare_ones()
     cdef Interpreter* i = <Interpreter*>spare.first
     if i != NULL:

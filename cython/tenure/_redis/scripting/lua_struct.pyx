@@ -7,13 +7,10 @@
     s           a zero-terminated string
 """
 
-from libc.math cimport isnan
-from libc.stdint cimport INT64_MIN, int64_t, uint64_t, uint8_t
+from libc.math cimport NAN, isnan
+from libc.stdint cimport INT64_MIN, int64_t, uint8_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memchr, memcpy
-
-from tenure._redis.scripting.lua cimport LUA_NIL, LUA_NUMBER, LUA_STRING, Function, State, lua, pop
-from tenure._redis.scripting.lua_interpreter cimport Interpreter, interpreter_of
 
 cdef enum:
     MAX_STRUCT_BYTES = 64 << 20
@@ -225,10 +222,6 @@ cdef double unpack_float(const char* bytes, Format* f) noexcept nogil:
     return NAN if isnan(value) else value       # normalise NaN: LuaJIT stores other values in NaN's bits
 
 
-cdef extern from "<cmath>" nogil:
-    const double NAN
-
-
 cdef int struct_unpack(State* L) noexcept nogil:
     cdef Format f
     cdef size_t size, at
@@ -291,11 +284,6 @@ cdef int size_(State* L) noexcept nogil:
         total += f.gap + f.size
     lua.pushnumber(L, <double>total)
     return 1
-
-
-cdef void put_function(State* L, const char* name, Function function) noexcept nogil:
-    lua.pushcclosure(L, function, 0)
-    lua.setfield(L, -2, name)
 
 
 cdef void push_struct(State* L) noexcept nogil:

@@ -5,13 +5,8 @@ from libc.stdio cimport snprintf
 from libc.string cimport strlen
 
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport emit_error
-from tenure._redis.call cimport Call
-from tenure._redis.scripting.lua cimport (
-    LUA_BOOLEAN, LUA_NIL, LUA_NUMBER, LUA_REGISTRY, LUA_STRING, LUA_TABLE, LUA_UPVALUES, DebugInfo, lua, pop,
-)
-from tenure._redis.scripting.lua_interpreter cimport OUTCOME_OPEN, Interpreter, interpreter_of
-from tenure._redis.scripting.lua_replies cimport reply_value
+from tenure._net.compiled cimport emit_error
+from tenure._redis.compiled cimport Call
 
 
 cdef void push_arguments(State* L, Call* c, uint32_t begin, uint32_t end) noexcept nogil:
@@ -23,6 +18,9 @@ cdef void push_arguments(State* L, Call* c, uint32_t begin, uint32_t end) noexce
 
 
 cdef int begin_script(State* L) noexcept nogil:
+    """Returns the arguments for `xpcall`: the script's function, `keep_error`, and the function's own arguments.
+    Upvalues: `keep_error`, "KEYS", "ARGV".
+    """
     cdef Interpreter* i = interpreter_of(L)
     cdef Call* c = i.call
     cdef uint32_t end = i.keys_at + i.keys_count
@@ -107,6 +105,7 @@ cdef void put_location(State* L, Interpreter* i) noexcept nogil:
 
 
 cdef int keep_error(State* L) noexcept nogil:
+    """The error handler: records an error's text and location for the reply."""
     cdef Interpreter* i = interpreter_of(L)
     i.text.clear()
     put_raised(L, i)
@@ -118,6 +117,7 @@ cdef int keep_error(State* L) noexcept nogil:
 
 
 cdef int end_script(State* L) noexcept nogil:
+    """Takes the script's success flag and result, and replies. Upvalues: those of `push_reply_names`."""
     cdef Interpreter* i = interpreter_of(L)
     cdef const char* text
     cdef size_t size

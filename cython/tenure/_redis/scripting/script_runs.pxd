@@ -1,10 +1,9 @@
-"""Runs a script, as a read or an atomic write, in time slices and within limits."""
+# Runs a script, as a read or an atomic write, in time slices and within limits.
 
 from libc.stdint cimport int64_t, uint32_t
 
-from tenure._redis.call cimport Call
-from tenure._redis.scripting.lua_interpreter cimport Interpreter
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport Call
+from tenure._store.tree.compiled cimport Key
 
 # Takes an interpreter for a call. If there is none, replies with an error and returns null. Release the interpreter with
 # `give_interpreter`, or pass it to `run_script`, which releases it.

@@ -8,18 +8,10 @@ and the store rolls back.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._redis.call cimport parse_integer, reply_error, reply_ok
-from tenure._redis.scripting.lua cimport LUA_DONE, LUA_REGISTRY, LUA_YIELDED, DebugInfo, State, lua, lua_missing
-from tenure._redis.scripting.lua_commands cimport raise_error
-from tenure._redis.scripting.lua_interpreter cimport (
-    OUTCOME_FULL, OUTCOME_GIVEN_UP, OUTCOME_LATE, OUTCOME_OPEN, OUTCOME_UNDECIDED, SCRIPT_ALLOW_OOM, SCRIPT_DECLARED,
-    SCRIPT_NO_CLUSTER, SCRIPT_NO_WRITES, Outcome, interpreter_of, note_stack,
-)
-from tenure._redis.scripting.lua_limits cimport is_held, leave, pace_hook
-from tenure._redis.scripting.lua_sandbox cimport give_interpreter, renew_thread, take_interpreter
-from tenure._redis.users.users cimport line_of, user_read, users_in
-from tenure._store.state.store cimport store_is_full
+from tenure._core.compiled cimport clock_monotonic_ns
+from tenure._redis.compiled cimport parse_integer, reply_error, reply_ok
+from tenure._redis.users.compiled cimport line_of, user_read, users_in
+from tenure._store.state.compiled cimport store_is_full
 
 cdef enum:
     SLICE_NS = 1000000

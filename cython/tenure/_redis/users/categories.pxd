@@ -1,9 +1,9 @@
-"""ACL categories: named groups of commands, used in permissions and reported by COMMAND."""
+# ACL categories: named groups of commands, used in permissions and reported by COMMAND.
 
 from libc.stdint cimport int32_t
 
-from tenure._redis.call cimport Command
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport Command
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     CATEGORIES = 21

@@ -3,7 +3,7 @@
 from libc.stdint cimport int32_t, uint32_t
 from libc.string cimport strlen, strstr
 
-from tenure._redis.call cimport (
+from tenure._redis.compiled cimport (
     FLAG_ADMIN, FLAG_BLOCKING, FLAG_DANGEROUS, FLAG_FAST, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, FLAG_WRITE, GROUP_BITMAP,
     GROUP_CONNECTION, GROUP_GENERIC, GROUP_GEO, GROUP_HASH, GROUP_HYPERLOGLOG, GROUP_LIST, GROUP_PUBSUB, GROUP_SCRIPTING,
     GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM, GROUP_STRING, GROUP_TRANSACTIONS, is_word,

@@ -5,19 +5,16 @@ The member that a client is connected to forwards them as the internal commands 
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.string cimport memcmp, memcpy, memset, strlen
+from libc.string cimport memcmp, memcpy, memset
 
-from tenure._core.sha256 cimport sha256_text
+from tenure._core.compiled cimport sha256_text
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport (
+from tenure._redis.compiled cimport (
     FLAG_ADMIN, FLAG_GROWS, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_SESSION, FLAG_WRITE, GROUP_SERVER, Call, Command, changed,
-    is_word, reply_error, reply_integer, reply_ok,
+    command_of, declare, is_word, reply_error, reply_integer, reply_ok,
 )
-from tenure._redis.table cimport command_of, declare
-from tenure._redis.users.categories cimport category_of
-from tenure._redis.users.users cimport PASSWORD_LETTERS, line_of, name_in, next_line, next_word, users_in
-from tenure._store.state.effects cimport put_string
-from tenure._store.tree.node cimport OWN_DATABASE, Key
+from tenure._store.state.compiled cimport put_string
+from tenure._store.tree.compiled cimport OWN_DATABASE, Key
 
 cdef extern from "<string.h>" nogil:
     void* memmem(const void* text, size_t size, const void* part, size_t part_size) noexcept
@@ -53,13 +50,6 @@ cdef const char* ALL_CHANNELS = (
 cdef const char* BOTH_WAYS = b"Permissions to only read, or only write, a key are not supported here"
 cdef const char* TOO_MANY = b"Too many of them for one user"
 cdef const char* NO_SELECTORS = b"Selectors are not supported here"
-
-
-cdef inline Key key_from(const char* text) noexcept nogil:
-    cdef Key key
-    key.bytes = text
-    key.size = <uint32_t>strlen(text)
-    return key
 
 
 cdef inline bint is_default(Key name) noexcept nogil:

@@ -1,20 +1,19 @@
-"""ACL users and their permissions.
-
-All users of a group are stored as one string in the group's internal database, one line each, in the format of ACL LIST:
-
-    user NAME on|off [nopass|setting] [#PASSWORD ...] [~KEYS ...] [&CHANNELS ...] RULE ...
-    RULE    +@all, -@all, and then + or - before a command, command|first argument, or @category
-
-Passwords are stored as SHA-256 hashes. `setting` means that the password comes from the member's setting; `default` has it
-until it is given a password or `nopass`. The last rule that matches a command decides. If `default` has no line, it may do
-everything.
-"""
+# ACL users and their permissions.
+#
+# All users of a group are stored as one string in the group's internal database, one line each, in the format of ACL LIST:
+#
+#     user NAME on|off [nopass|setting] [#PASSWORD ...] [~KEYS ...] [&CHANNELS ...] RULE ...
+#     RULE    +@all, -@all, and then + or - before a command, command|first argument, or @category
+#
+# Passwords are stored as SHA-256 hashes. `setting` means that the password comes from the member's setting; `default` has it
+# until it is given a password or `nopass`. The last rule that matches a command decides. If `default` has no line, it may do
+# everything.
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport Command
-from tenure._store.tree.node cimport Key, Root
+from tenure._redis.compiled cimport Command
+from tenure._store.tree.compiled cimport Key, Root
 
 cdef enum:
     PASSWORD_LETTERS = 64

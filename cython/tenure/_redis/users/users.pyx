@@ -4,15 +4,10 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memchr, memcmp, memset, strcmp, strlen, strncmp
 
-from tenure._core.sha256 cimport sha256_text
-from tenure._redis.call cimport is_word
-from tenure._redis.key_arguments cimport KeyPositions, keys_of
-from tenure._redis.patterns cimport pattern_fits
-from tenure._redis.table cimport command_of
-from tenure._redis.users.categories cimport category_has, category_of
-from tenure._store.state.effects cimport key_find
-from tenure._store.state.elements cimport value_bytes
-from tenure._store.tree.node cimport OWN_DATABASE, Item
+from tenure._core.compiled cimport sha256_text
+from tenure._redis.compiled cimport KeyPositions, command_of, is_word, keys_of, pattern_fits
+from tenure._store.state.compiled cimport key_find, value_bytes
+from tenure._store.tree.compiled cimport OWN_DATABASE, Item
 
 
 cdef inline Key key_from(const char* text) noexcept nogil:

@@ -1,20 +1,19 @@
-"""Whether a read may use a copy that follows a log kept elsewhere. See `copy_reads.pyx`.
-
-A read with `max_age` needs a copy that is recent enough. A linearizable read needs a *lease* on a prefix of its key: a
-guarantee that no key with that prefix is written for a while. After that check, the reader *pins* the newest state, which
-keeps the state from being freed. Reads record what they ask for in `Use`, which decides how often the process polls the
-log.
-"""
+# Whether a read may use a copy that follows a log kept elsewhere. See `copy_reads.pyx`.
+#
+# A read with `max_age` needs a copy that is recent enough. A linearizable read needs a *lease* on a prefix of its key: a
+# guarantee that no key with that prefix is written for a while. After that check, the reader *pins* the newest state, which
+# keeps the state from being freed. Reads record what they ask for in `Use`, which decides how often the process polls the
+# log.
 
 cimport cython
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcmp
 from libcpp.atomic cimport atomic, memory_order_relaxed
 
-from tenure._core.read_source cimport ReadSource
+from tenure._core.compiled cimport ReadSource
 from tenure._store.freshness cimport MAX_PREFIXES, Freshness, copy_age_s, is_leased
-from tenure._store.tree.node cimport Key
-from tenure._store.views.reading cimport View
+from tenure._store.tree.compiled cimport Key
+from tenure._store.views.compiled cimport View
 
 cdef struct Use:
     atomic[double] max_age_s    # the least `max_age` that a read has given since the last `CopyUse.take`

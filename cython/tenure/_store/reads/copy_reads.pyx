@@ -12,18 +12,11 @@ cimport cython
 from libc.math cimport INFINITY
 from libc.stdint cimport UINT32_MAX, int64_t, uint32_t
 
-from tenure._core.read_source cimport ReadTarget
-from tenure._store.reads.native_reads cimport read_newest
-from tenure._store.tree.space cimport space_at
-from tenure._store.views.reading cimport is_ours, key_of
+from tenure._core.compiled cimport ReadTarget
+from tenure._store.tree.compiled cimport space_at
+from tenure._store.views.compiled cimport is_ours, key_of
+from tenure._core.compiled import AppliedIndex, Fence, Lease
 
-from tenure._core.applied_index import AppliedIndex
-from tenure._core.fence import Fence
-from tenure._core.lease import Lease
-
-
-cdef extern from "tenure/capi.hpp":
-    const int64_t TENURE_ASK
 
 PREFIXES = <int>MAX_PREFIXES
 

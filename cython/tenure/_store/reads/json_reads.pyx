@@ -7,9 +7,6 @@ and short numbers are recognised here. This shortcut accepts only valid JSON, an
 from libc.stdint cimport int64_t
 from libc.string cimport memcmp
 
-from tenure._store.views.reading import Answer
-
-cdef object UNDECIDED = Answer.UNDECIDED
 
 cdef enum:
     # The most digits that `number_in` parses. Up to this many, the digits as an integer and the power of ten that

@@ -37,31 +37,26 @@ from cpython.object cimport PyObject
 from libc.stdint cimport uint32_t
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._core.fence cimport (
-    ClosableFence, Cover, ReadCounts, count_hit, count_miss, cover_unless_closed, hits_of, is_whole, misses_of,
+from tenure._core.compiled cimport (
+    ClosableFence, Cover, ReadCounts, ReadHandle, ReadSource, count_hit, count_miss, cover_unless_closed, hits_of, is_whole,
+    misses_of,
 )
-from tenure._core.read_source cimport ReadHandle, ReadSource
 from tenure._core.vec cimport Vec
+from tenure._store.compiled cimport KeyValueMachine
 from tenure._store.freshness cimport at_most_real_s
-from tenure._store.machine cimport KeyValueMachine
-from tenure._store.reads.copy_reads cimport CopyCell, CopyReader, age_for, copy_covers, current_of
-from tenure._store.reads.hash_slots cimport owner_of
-from tenure._store.reads.native_reads cimport point_at_reader
 from tenure._store.reads.spare_references cimport (
     Loan, Readership, SpareReferences, loan_begin, loan_end, loan_fill, note_reader, spares_drop, spares_free,
 )
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 from tenure._store.views.age cimport age_s, at_most_s
-from tenure._store.views.attached cimport AttachedReader, reader_cover
+from tenure._store.views.compiled cimport (
+    AttachedReader, View, covers_key, is_ours, reader_cover, reads_key, view_get, view_get_many, view_ttl_ms,
+)
 from tenure._store.views.mapping cimport is_alive
-from tenure._store.views.reading cimport View, is_ours, reads_key, view_get, view_get_many, view_ttl_ms
-from tenure._store.views.received cimport covers_key
+from tenure._store.views.compiled import Answer, Snapshot
 
 import gc
 import math
-
-from tenure._store.views.held_state import Snapshot
-from tenure._store.views.reading import Answer
 
 
 cdef extern from *:

@@ -13,7 +13,7 @@ cimport cython
 from libc.stdint cimport int64_t
 from libcpp.atomic cimport atomic
 
-from tenure._core.clock cimport clock_now_ns
+from tenure._core.compiled cimport clock_now_ns
 
 from datetime import timedelta
 

@@ -1,32 +1,33 @@
 """Reads of keys for the C interface: into the caller's buffer, without the GIL, a system call or an allocation. Any thread.
 
-These reads take the steps of `lease_reads.pyx` in the same order. Where that module would take the general path, wait or
+These reads take the steps of `lease_reads.pyx` in the same order. Where that file would take the general path, wait or
 raise, they return TENURE_ASK. A read runs between `read_begin` and `read_end`, so its view is alive and belongs to this
 process.
 
 A *pin* is an entry in a reader's slot that keeps a state from being freed. The store's writer may revoke a pin, which is
 then not *intact*. A *fence* is the check of the lease before a read. A `ReadSource` points the C interface's handles at a
 *target*: the lease, the applied index and the view to read (_core/read_source.hpp).
+
+TENURE_ASK tells the C caller that local memory cannot answer the read. An *attached* process maps the store of a member in
+another process.
 """
 
 from libc.stdint cimport UINT32_MAX, int32_t, int64_t, uint32_t
 from libc.string cimport memcpy
-from libcpp cimport bool
+from libcpp cimport bool as cbool
 from libcpp.atomic cimport memory_order_release, memory_order_seq_cst
 
-from tenure._core.fence cimport Fence
-from tenure._core.read_source cimport ReadTarget, target_cover
-from tenure._store.machine cimport KeyValueMachine
-from tenure._store.state.elements cimport TYPE_STRING, value_bytes
-from tenure._store.state.read_log cimport note_read
-from tenure._store.tree.node cimport Item, Root
-from tenure._store.tree.space cimport space_at
-from tenure._store.tree.tree cimport tree_find
-from tenure._store.tree.versions cimport NO_VERSION, ReaderSlot, Shared, Slots, slot_is_intact, slots_try_take
+from tenure._core.compiled cimport Fence, ReadSource, ReadTarget, target_cover
+from tenure._store.compiled cimport KeyValueMachine
+from tenure._store.state.compiled cimport TYPE_STRING, note_read, value_bytes
+from tenure._store.tree.compiled cimport (
+    NO_VERSION, Item, Key, ReaderSlot, Root, Shared, Slots, slot_is_intact, slots_try_take, space_at, tree_find,
+)
 from tenure._store.views.age cimport age_s
+from tenure._store.views.compiled cimport (
+    EXPIRY_PASSED, EXPIRY_UNDECIDED, AttachedReader, ExpiryState, View, covers_key, expiry_state_of, is_ours,
+)
 from tenure._store.views.mapping cimport is_alive
-from tenure._store.views.reading cimport EXPIRY_PASSED, EXPIRY_UNDECIDED, ExpiryState, View, expiry_state_of, is_ours
-from tenure._store.views.received cimport covers_key
 
 
 cdef extern from "tenure/capi.hpp":
@@ -34,7 +35,7 @@ cdef extern from "tenure/capi.hpp":
     const int64_t TENURE_MISSING
 
 
-cdef bool member_is_alive(const ReadTarget* target) noexcept nogil:
+cdef cbool member_is_alive(const ReadTarget* target) noexcept nogil:
     return is_alive((<AttachedReader>target.view).words)
 
 
@@ -87,6 +88,9 @@ cdef int64_t get_from_member(
 
 
 cdef int64_t read_newest(void* view, Key key, char* buffer, size_t capacity) noexcept nogil:
+    """Copies a key's value from the newest state of a `View` into `buffer`, if it fits. Returns the value's size,
+    TENURE_MISSING or TENURE_ASK. The caller must have checked the lease or the state's age.
+    """
     cdef Slots* slots = (<View>view).slots
     cdef const Shared* shared = (<View>view).shared
     cdef int32_t number = slots_try_take(slots, shared)
@@ -104,13 +108,16 @@ cdef int64_t read_newest(void* view, Key key, char* buffer, size_t capacity) noe
 
 
 cdef void point_at_reader(ReadSource source, AttachedReader reader) noexcept:
+    """Makes the C handles of `source` read through `reader`, this process's mapping of another process's store. If
+    `reader` is None, they read nothing.
+    """
     cdef ReadTarget target
     if reader is None or not is_ours(reader):
         source.point_at(NULL, None)
     else:
         target = ReadTarget(
-            &reader.words.lease, &reader.words.grant, &reader.words.applied, &reader.shared.received, member_is_alive, get_from_member,
-            <void*>reader)
+            &reader.words.lease, &reader.words.grant, &reader.words.applied, &reader.shared.received, member_is_alive,
+            get_from_member, <void*>reader)
         source.point_at(&target, reader)
 
 

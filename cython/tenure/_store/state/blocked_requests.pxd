@@ -1,21 +1,20 @@
-"""The leader's table of requests that block until a key changes, such as BLPOP.
-
-A *waiter* is a request's *ticket* (the increasing number that the host gave it) plus the keys that it waits for in one
-database. A write that changes such a key *touches* the key. The key's waiters are then retried (*named*) one at a time in
-order of arrival, because the first may leave nothing for the next. None of this is replicated: a blocked request has
-changed nothing, and is sent to the next leader when leadership changes.
-
-    signal     a touched key, and the last ticket that was named for that key; the next higher ticket is retried next
-
-Only the store's writer uses the table.
-
-The *group's time* is a clock that all members share (`_raft/group_time.pyx`).
-"""
+# The leader's table of requests that block until a key changes, such as BLPOP.
+#
+# A *waiter* is a request's *ticket* (the increasing number that the host gave it) plus the keys that it waits for in one
+# database. A write that changes such a key *touches* the key. The key's waiters are then retried (*named*) one at a time in
+# order of arrival, because the first may leave nothing for the next. None of this is replicated: a blocked request has
+# changed nothing, and is sent to the next leader when leadership changes.
+#
+#     signal     a touched key, and the last ticket that was named for that key; the next higher ticket is retried next
+#
+# Only the store's writer uses the table.
+#
+# The *group's time* is a clock that all members share (`_raft/group_time.pyx`).
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     BY_ID = 0xFFFFFFFF
@@ -59,12 +58,10 @@ cdef bint blocked_identify(BlockedRequests* w, uint64_t ticket, uint64_t id) noe
 cdef void blocked_forget(BlockedRequests* w, uint64_t ticket) noexcept nogil
 # Cancels the wait of the waiters with this key and note. Their deadline becomes WITHDRAWN, so they time out at once.
 cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key note) noexcept nogil
-cdef void blocked_clear(BlockedRequests* w) noexcept nogil         # drops all waiters and frees all memory
 
 # `blocked_touch` reports that a key was changed, and `blocked_touch_database` that any key of a database may have changed.
 # `blocked_signal` takes a key's digest or a waiter's id, and marks the matching waiters for a retry.
 cdef void blocked_touch(BlockedRequests* w, uint32_t database, Key key) noexcept nogil
-cdef void blocked_touch_database(BlockedRequests* w, uint32_t database) noexcept nogil
 cdef void blocked_signal(BlockedRequests* w, uint64_t digest) noexcept nogil
 
 # Returns the next signalled waiter with its key; null if none. The caller then retries the waiter (`blocked_name`), skips

@@ -8,10 +8,7 @@ from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp
 from tenure._core.vec cimport Vec
-
-
-cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
-    uint64_t digest_bytes(const char* bytes, size_t size, uint64_t seed) noexcept
+from tenure._store.tree.compiled cimport digest_bytes
 
 ctypedef bint (*Order)(WaitedKey a, WaitedKey b) noexcept nogil
 
@@ -185,6 +182,7 @@ cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key n
 
 
 cdef void blocked_clear(BlockedRequests* w) noexcept nogil:
+    """Drops all waiters and frees all memory."""
     cdef size_t i
     for i in range(w.waiters.size):
         free(w.waiters.data[i])

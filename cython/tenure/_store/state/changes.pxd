@@ -1,14 +1,12 @@
-"""Iterates over the effects in a log entry, for code that applies or reports them. `effects.pxd` has the format.
-
-An *effect* is one change as the log records it. A collection's *element* has a key and a value, and that key may begin with
-an 8-byte *sort prefix*, such as a score (`elements.pxd`). The *group's time* is a clock that all members share
-(`_raft/group_time.pyx`). The *date* is Unix time as the group sees it: the group's time plus a replicated offset.
-"""
+# Iterates over the effects in a log entry, for code that applies or reports them. `effects.pxd` has the format.
+#
+# An *effect* is one change as the log records it. A collection's *element* has a key and a value, and that key may begin with
+# an 8-byte *sort prefix*, such as a score (`elements.pxd`). The *group's time* is a clock that all members share
+# (`_raft/group_time.pyx`). The *date* is Unix time as the group sees it: the group's time plus a replicated offset.
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from tenure._store.tree.codec cimport Reader
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key, Reader
 
 cdef enum:
     ALL_DATABASES = 0xFF        # as the database of an EFFECT_FLUSH: all client databases

@@ -1,12 +1,6 @@
 """Decodes one effect of a log entry into a `Change`."""
 
-from tenure._store.state.elements cimport TYPE_STREAM, TYPE_STRING, front_bytes
-from tenure._store.tree.codec cimport take_bytes, take_number
-from tenure._store.tree.node cimport DATABASES, OWN_DATABASE
-
-cdef Key NOTHING
-NOTHING.bytes = b""
-NOTHING.size = 0
+from tenure._store.tree.compiled cimport DATABASES, OWN_DATABASE, take_bytes, take_number
 
 
 cdef inline uint32_t take_database(Reader* r, uint32_t most) noexcept nogil:
@@ -26,7 +20,7 @@ cdef inline void take_element(Reader* r, Change* c) noexcept nogil:
 cdef void take_change(Reader* r, Change* c) noexcept nogil:
     cdef uint32_t before = c.kind
     c.kind = <uint32_t>min(take_number(r), <uint64_t>EFFECT_KINDS)
-    c.value = c.second = NOTHING
+    c.value = c.second = Key(b"", 0)
     if c.kind == EFFECT_MORE and before == EFFECT_ELEMENT:
         c.kind = EFFECT_ELEMENT         # database, key and type stay those of the previous effect
         take_element(r, c)

@@ -1,10 +1,6 @@
-"""Python classes that read and load a store's dump, a chunk at a time. See `chunks.pyx`.
-
-A *dump* is the store's state as bytes (`dump.pxd`).
-"""
-
-from tenure._store.state.dump cimport Dump, Load
-from tenure._store.state.store cimport Store
+# Python classes that read and load a store's dump, a chunk at a time. See `chunks.pyx`.
+#
+# A *dump* is the store's state as bytes (`dump.pxd`).
 
 
 cdef class OfStore:

@@ -8,10 +8,6 @@ from libc.string cimport memset
 from posix.unistd cimport getpid
 
 from tenure._core.vec cimport Vec
-from tenure._store.state.dump cimport (
-    DUMP_END, DUMP_MORE, DUMP_NO_MEMORY, dump_free, dump_new, dump_read, load_end, load_feed, load_free, load_new,
-)
-from tenure._store.state.store cimport store_release, store_retain
 
 
 cdef class OfStore:

@@ -1,24 +1,18 @@
-"""Removes expired keys and fields in bounded steps, on the leader. Commands skip expired data that is still stored.
+# Removes expired keys and fields in bounded steps, on the leader. Commands skip expired data that is still stored.
+#
+# A step is bounded in items and in bytes. All keyspaces with expired items get an equal share of a step, so a cache's backlog
+# delays neither the handover of an expired lock nor another database's events.
+#
+# A *keyspace* is a database, or the TTLs of one database's hash fields (`field_ends.pxd`). The *head* is the store's newest
+# state, which the writer is changing. An *atomic write* is a set of changes that take effect together, under one new version.
 
-A step is bounded in items and in bytes. All keyspaces with expired items get an equal share of a step, so a cache's backlog
-delays neither the handover of an expired lock nor another database's events.
+from libc.stdint cimport int64_t, uint32_t
 
-A *keyspace* is a database, or the TTLs of one database's hash fields (`field_ends.pxd`). The *head* is the store's newest
-state, which the writer is changing. An *atomic write* is a set of changes that take effect together, under one new version.
-"""
-
-from libc.stdint cimport int64_t, uint32_t, uint64_t
-
-from tenure._store.state.store cimport Store
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 # Removes one bounded batch (a step) of expired keys and fields, in the current atomic write. Returns True if another
 # step would remove more.
 cdef bint collect_expired(Store* store) noexcept nogil
-# Removes expired keys and fields, in steps, until the head takes at most `goal_bytes` of memory. The number of steps is
-# small, and grows with `written`, the size of the preceding write. Returns True if the goal was not met and further
-# steps would remove more.
-cdef bint collect_for_room(Store* store, uint64_t goal_bytes, uint64_t written) noexcept nogil
 # Removes one bounded batch of the expired fields of one hash.
 cdef void collect_fields_of(Store* store, uint32_t database, Key key) noexcept nogil
 # Returns the earliest expiry of any key or field; INT64_MAX if none has a TTL.

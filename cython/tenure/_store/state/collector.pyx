@@ -6,15 +6,8 @@ database, or the TTLs of one database's hash fields (`field_ends.pxd`).
 
 from libc.stdint cimport INT64_MAX, uint64_t
 
-from tenure._store.state.changes cimport EFFECT_LOSE_MORE
-from tenure._store.state.effects cimport end_of, key_find
-from tenure._store.state.elements cimport Element, Walk, elements_count, walk_element, walk_first, walk_next
-from tenure._store.state.expired_keys cimport is_expired
-from tenure._store.state.field_ends cimport expired_fields_count, field_ends_find
 from tenure._store.state.state_size cimport head_bytes
-from tenure._store.state.store cimport store_entry_bytes, store_expire, store_expire_fields
-from tenure._store.tree.node cimport BY_KEY, DATABASES, KEYSPACES, Item, item_key
-from tenure._store.tree.tree cimport tree_select
+from tenure._store.tree.compiled cimport BY_KEY, DATABASES, KEYSPACES, Item, item_key, tree_select
 
 cdef enum:
     STEP_ITEMS = 200
@@ -150,6 +143,10 @@ cdef bint collect_expired(Store* s) noexcept nogil:
 
 
 cdef bint collect_for_room(Store* s, uint64_t goal_bytes, uint64_t written) noexcept nogil:
+    """Removes expired keys and fields, in steps, until the head takes at most `goal_bytes` of memory. The number of
+    steps is small, and grows with `written`, the size of the preceding write. Returns True if the goal was not met and
+    further steps would remove more.
+    """
     cdef uint64_t max_entry_bytes = store_entry_bytes(s) + STEP_BYTES, _step
     for _step in range(min(ROOM_STEPS + written // BYTES_PER_STEP, <uint64_t>MAX_ROOM_STEPS)):
         if not collect_step(s, max_entry_bytes) or head_bytes(s.versions) <= goal_bytes:

@@ -1,25 +1,21 @@
-"""Compaction: keeps the resident memory of a store near its limit when the sizes of its values drift.
-
-A slab serves one block size, so a few surviving blocks can keep many slabs of a former size resident. The steps are:
-
-    resident memory is above the limit, and its free part has grown
-      -> a sweep over the slabs returns their free pages
-      -> if much is still free within pages, a second sweep marks the sparse slabs as *draining*: they get no new blocks
-      -> relocation.pxd moves their blocks, a step with each entry
-      -> once the originals are freed, a sweep takes the remaining draining slabs into use again
-
-A store below its limit does none of this. See docs/internals/design/0004-memory-in-the-long-run.md.
-Only the store's writer calls these functions.
-
-A *slab* is 1 MiB of the allocator's addresses. A *sweep* is one pass over the slabs that have free blocks. The *head* is
-the store's newest state, which the writer is changing. The head is *sealed* when it becomes the state of a log entry. A
-*hold* keeps an older state for a slow reader (`tree/versions.pxd`).
-"""
+# Compaction: keeps the resident memory of a store near its limit when the sizes of its values drift.
+#
+# A slab serves one block size, so a few surviving blocks can keep many slabs of a former size resident. The steps are:
+#
+#     resident memory is above the limit, and its free part has grown
+#       -> a sweep over the slabs returns their free pages
+#       -> if much is still free within pages, a second sweep marks the sparse slabs as *draining*: they get no new blocks
+#       -> relocation.pxd moves their blocks, a step with each entry
+#       -> once the originals are freed, a sweep takes the remaining draining slabs into use again
+#
+# A store below its limit does none of this. See docs/internals/design/0004-memory-in-the-long-run.md.
+# Only the store's writer calls these functions.
+#
+# A *slab* is 1 MiB of the allocator's addresses. A *sweep* is one pass over the slabs that have free blocks. The *head* is
+# the store's newest state, which the writer is changing. The head is *sealed* when it becomes the state of a log entry. A
+# *hold* keeps an older state for a slow reader (`tree/versions.pxd`).
 
 from libc.stdint cimport uint32_t, uint64_t
-
-from tenure._store.state.relocation cimport Relocation
-from tenure._store.tree.versions cimport Versions
 
 cdef struct Compaction:
     uint64_t least_free_bytes   # the smallest amount of resident but unused memory since the last sweep
@@ -36,11 +32,3 @@ cdef struct Compaction:
     # The head's version when relocation ended. A sweep is due once no reader needs an older version. Reset to 0 when
     # the next sweep begins.
     uint64_t relocated_version
-
-
-# Does a bounded step of sweeping, if a sweep is due. Returns True if there is more to do.
-cdef bint compaction_sweep(Compaction* c, Versions* v, uint64_t limit_bytes) noexcept nogil
-# Does a step of relocation, whose size grows with the number of blocks that the current log entry has changed. Call it
-# while `relocates` is set, just before the head is sealed. The originals of moved blocks count as in use until they are
-# freed, so nothing is moved while the memory in use is close to `full_bytes`, where writes would be refused.
-cdef void compaction_relocate(Compaction* c, Versions* v, uint64_t full_bytes) noexcept nogil

@@ -7,10 +7,10 @@ older state for a slow reader (`tree/versions.pxd`).
 
 from libc.stdint cimport int64_t
 
-from tenure._store.state.relocation cimport relocation_reset, relocation_step
-from tenure._store.tree.slab cimport PAGE_BYTES, SLAB_BYTES, Slab, slab_resident_bytes
-from tenure._store.tree.space cimport Space, space_block_bytes, space_next_partial, space_return_pages, space_set_draining
-from tenure._store.tree.versions cimport NO_VERSION, changes_made
+from tenure._store.tree.compiled cimport (
+    NO_VERSION, PAGE_BYTES, SLAB_BYTES, Slab, Space, Versions, changes_made, slab_resident_bytes, space_block_bytes,
+    space_next_partial, space_return_pages, space_set_draining,
+)
 
 cdef enum:
     SWEEP_BUDGET = 32768        # limits the work in one step of a sweep; examining one block of a slab costs 1
@@ -88,6 +88,7 @@ cdef void end_sweep(Compaction* c, const Versions* v, uint64_t limit_bytes) noex
 
 
 cdef bint compaction_sweep(Compaction* c, Versions* v, uint64_t limit_bytes) noexcept nogil:
+    """Does a bounded step of sweeping, if a sweep is due. Returns True if there is more to do."""
     cdef uint64_t cost = 0
     if c.next_slab == 0:
         if not is_sweep_due(c, v, limit_bytes):
@@ -118,6 +119,10 @@ cdef uint64_t movable_bytes(Compaction* c, const Versions* v, uint64_t full_byte
 
 
 cdef void compaction_relocate(Compaction* c, Versions* v, uint64_t full_bytes) noexcept nogil:
+    """Does a step of relocation, whose size grows with the number of blocks that the current log entry has changed. Call
+    it while `relocates` is set, just before the head is sealed. The originals of moved blocks count as in use until they
+    are freed, so nothing is moved while the memory in use is close to `full_bytes`, where writes would be refused.
+    """
     # The blocks changed since the last step. `min` prevents an underflow, because a rollback lowers `changes_made`.
     cdef uint64_t changes = changes_made(v) - min(c.changes, changes_made(v))
     cdef uint64_t visits = min(MIN_VISITS + VISITS_PER_CHANGE * changes, <uint64_t>MAX_VISITS)

@@ -1,12 +1,15 @@
-"""Cuts a range of elements out of a collection. Each element is visited, to subtract it from the collection's digest."""
+"""Cuts a range of elements out of a collection. Each element is visited, to subtract it from the collection's digest.
 
-from tenure._store.tree.item_sums cimport digest_bytes, digest_of_value, tree_bytes, weight
-from tenure._store.tree.node cimport BY_ALL, BY_KEY, Item, Key, item_content, item_key
-from tenure._store.tree.tree cimport (
-    Cursor, Removal, cursor_item, cursor_next, cursor_select, key_compare, tree_count, tree_remove, tree_remove_among,
-    tree_select,
+That is much faster than removing one at a time. Only the writer may call it.
+"""
+
+from libc.stdint cimport uint64_t
+
+from tenure._store.tree.compiled cimport (
+    BY_ALL, BY_KEY, Cursor, Item, Key, Removal, Trees, Versions, cursor_item, cursor_next, cursor_select, digest_bytes,
+    digest_of_value, item_content, item_key, key_compare, retire_item, tree_bytes, tree_count, tree_remove,
+    tree_remove_among, tree_select, versions_ready, weight,
 )
-from tenure._store.tree.versions cimport retire_item, versions_ready
 
 cdef enum:
     VISITS_PER_REMOVAL = 16     # removing one item by its key costs about as much as visiting this many in a full pass
@@ -61,6 +64,9 @@ cdef bint retire_element(void* context, Item* item) noexcept nogil:
 
 
 cdef bint cut_range(Versions* v, Trees* trees, uint64_t first, uint64_t count) noexcept nogil:
+    """Removes `count` elements from the rank `first` on. The range must exist and not be empty. Returns False if memory
+    ran out. Even then the caller must put `trees` back under the collection's key, and then roll the atomic write back.
+    """
     cdef uint64_t before = tree_bytes(v)
     cdef Cut cut = Cut(v, trees)
     cdef bint done = (trees.by_front == 0 or remove_members(v, trees, first, count)) and tree_remove_among(

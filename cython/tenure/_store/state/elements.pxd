@@ -1,15 +1,12 @@
-"""The elements of a collection, whichever way it is kept: packed into one value, or in trees of its own.
-
-An element has a key and a value. The key may have an 8-byte *sort prefix* (`front`), such as the score of a sorted set's
-member. Each data type gives keys and values its own meaning; here they are ordered bytes. Any thread may read a state that
-is kept from being freed by a pin or a hold (`tree/versions.pxd`), and all returned pointers point into that state.
-"""
+# The elements of a collection, whichever way it is kept: packed into one value, or in trees of its own.
+#
+# An element has a key and a value. The key may have an 8-byte *sort prefix* (`front`), such as the score of a sorted set's
+# member. Each data type gives keys and values its own meaning; here they are ordered bytes. Any thread may read a state that
+# is kept from being freed by a pin or a hold (`tree/versions.pxd`), and all returned pointers point into that state.
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 
-from tenure._store.tree.node cimport Item, Key
-from tenure._store.tree.packed cimport MAX_PACKED, ElementSpan
-from tenure._store.tree.tree cimport Cursor
+from tenure._store.tree.compiled cimport MAX_PACKED, Cursor, ElementSpan, Item, Key
 
 cdef enum Type:
     TYPE_NONE = 0
@@ -41,7 +38,6 @@ cdef inline bint is_packed(const Item* item) noexcept nogil:
 # The value of an item that is not a collection: inline, or in its blob.
 cdef Key value_bytes(const char* base, const Item* item) noexcept nogil
 cdef uint64_t elements_count(const char* base, const Item* item) noexcept nogil
-cdef uint64_t elements_digest(const Item* item) noexcept nogil
 # Finds an element by its key without the sort prefix. False if there is none.
 cdef bint element_find(const char* base, const Item* item, Key key, Element* element) noexcept nogil
 # Returns the root of the collection's tree that is ordered by keys without the sort prefix; 0 if the collection is

@@ -7,13 +7,11 @@ as a score.
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
-from tenure._store.tree.node cimport BY_FRONT, FORM_BLOB, StoredBlob, Trees, item_key, item_value
-from tenure._store.tree.packed cimport PACKED_HEAD, packed_at, packed_count, packed_digest, packed_find, packed_next
-from tenure._store.tree.tree cimport (
-    cursor_back, cursor_first, cursor_item, cursor_last, cursor_next, cursor_seek, cursor_select, key_compare, tree_count,
-    tree_find, tree_rank,
+from tenure._store.tree.compiled cimport (
+    BY_FRONT, FORM_BLOB, PACKED_HEAD, StoredBlob, Trees, blob_of_item, cursor_back, cursor_first, cursor_item, cursor_last,
+    cursor_next, cursor_seek, cursor_select, item_key, item_value, key_compare, packed_at, packed_count, packed_digest,
+    packed_find, packed_next, tree_count, tree_find, tree_rank,
 )
-from tenure._store.tree.versions cimport blob_of_item
 
 
 cdef Key value_bytes(const char* base, const Item* item) noexcept nogil:

@@ -1,17 +1,14 @@
-"""Eviction: the leader removes keys of the evictable databases until the head fits into the memory limit.
-Expired keys are removed first, whatever their database and the eviction policy.
-
-Removals are logged like any other deletion, separately from the requests' writes, so all members stay equal, whatever their
-builds. See docs/internals/design/0021-eviction.md. Only the store's writer may call the functions that take a `Store`.
-
-The *head* is the store's newest state, which the writer is changing.
-"""
+# Eviction: the leader removes keys of the evictable databases until the head fits into the memory limit.
+# Expired keys are removed first, whatever their database and the eviction policy.
+#
+# Removals are logged like any other deletion, separately from the requests' writes, so all members stay equal, whatever their
+# builds. See docs/internals/design/0021-eviction.md. Only the store's writer may call the functions that take a `Store`.
+#
+# The *head* is the store's newest state, which the writer is changing.
 
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._store.state.memory_settings cimport Eviction
-from tenure._store.state.store cimport Store
-from tenure._store.tree.node cimport Root
+from tenure._store.tree.compiled cimport Root
 
 # Removes a bounded number of keys, and sets `Store.can_evict`. The leader calls it between requests. Returns True if there
 # is more to remove.

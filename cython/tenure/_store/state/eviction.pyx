@@ -7,22 +7,12 @@ the nodes that copy-on-write creates.
 from libc.stdint cimport UINT32_MAX, UINT64_MAX, uint32_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.state.collector cimport collect_for_room
-from tenure._store.state.effects cimport drop_key, end_of
-from tenure._store.state.keyspace_events cimport NOTIFY_EVICTED, put_event
-from tenure._store.state.memory_settings cimport ALL_KEYS_RANDOM, VOLATILE_LRU, VOLATILE_RANDOM, VOLATILE_TTL
-from tenure._store.state.read_log cimport READ_SLOTS, read_log_drain, use_hash
 from tenure._store.state.settings_in_use cimport has_settings_in_use, is_setting_in_use
 from tenure._store.state.state_size cimport head_bytes
-from tenure._store.state.store cimport store_atomic_write, store_entry_bytes, store_limit
-from tenure._store.state.uses cimport (
-    MAX_FREQUENCY, next_random, uses_idle_ms, uses_look_up, uses_prefetch, uses_read, uses_set_clock,
+from tenure._store.tree.compiled cimport (
+    BY_KEY, HAS_TTL, IS_RESERVED, KEY_CLASSES, OWN_DATABASE, Cursor, Database, Item, Key, cursor_item, cursor_next,
+    cursor_select, fetch, field_ends_of, item_key, key_class, tree_count, tree_rank,
 )
-from tenure._store.tree.node cimport (
-    BY_KEY, HAS_TTL, IS_RESERVED, KEY_CLASSES, OWN_DATABASE, Database, Item, Key, field_ends_of, item_key, key_class,
-)
-from tenure._store.tree.space cimport fetch
-from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_select, tree_count, tree_rank
 
 cdef enum:
     RUN = 8                     # keys are sampled in runs of this many neighbours

@@ -1,13 +1,11 @@
-"""Counts the keys that have expired and are not removed yet. Any thread may call these functions.
-
-The caller must keep the state from being freed, by a pin or a hold (`tree/versions.pxd`). A database's *expiry tree* has
-the keys with a TTL, ordered by expiry.
-"""
+# Counts the keys that have expired and are not removed yet. Any thread may call these functions.
+#
+# The caller must keep the state from being freed, by a pin or a hold (`tree/versions.pxd`). A database's *expiry tree* has
+# the keys with a TTL, ordered by expiry.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._store.state.effects cimport end_of
-from tenure._store.tree.node cimport Item, Key, Root
+from tenure._store.tree.compiled cimport Item, Key, Root
 
 
 cdef inline bint is_expired(const Item* item, int64_t time_ms) noexcept nogil:

@@ -1,9 +1,8 @@
 """Counts expired and live keys by their ranks in a database's two trees: one ordered by key, one by expiry."""
 
-from tenure._store.tree.node cimport BY_KEY, FRONT_BYTES, item_key
-from tenure._store.tree.space cimport swapped64
-from tenure._store.tree.tree cimport (
-    Cursor, cursor_first, cursor_item, cursor_next, cursor_seek, key_compare, tree_count, tree_rank,
+from tenure._store.tree.compiled cimport (
+    BY_KEY, FRONT_BYTES, Cursor, cursor_first, cursor_item, cursor_next, cursor_seek, item_key, key_compare, swapped64,
+    tree_count, tree_rank,
 )
 
 

@@ -1,21 +1,18 @@
-"""The TTLs of hash fields; a field's *end* is its expiry. Any thread may read them in a pinned or held state.
-
-TTLs are kept beside the hashes, so a hash without TTLs pays nothing. Each database has a second *keyspace*, a separate set
-of keys, for these TTLs (`field_ends_of`). There, under the hash's own key, is a sorted set: the fields that have a TTL,
-ordered by their expiry. That key expires with its first field, so the keyspace's expiry tree finds the next field to expire
-in any hash. `effects.pyx` keeps these invariants:
-
-    a sorted set there belongs to a hash, and each of its members is a field of that hash;
-    its key's expiry is that of its first member.
-
-A pin or a hold keeps a state from being freed (`tree/versions.pxd`).
-"""
+# The TTLs of hash fields; a field's *end* is its expiry. Any thread may read them in a pinned or held state.
+#
+# TTLs are kept beside the hashes, so a hash without TTLs pays nothing. Each database has a second *keyspace*, a separate set
+# of keys, for these TTLs (`field_ends_of`). There, under the hash's own key, is a sorted set: the fields that have a TTL,
+# ordered by their expiry. That key expires with its first field, so the keyspace's expiry tree finds the next field to expire
+# in any hash. `effects.pyx` keeps these invariants:
+#
+#     a sorted set there belongs to a hash, and each of its members is a field of that hash;
+#     its key's expiry is that of its first member.
+#
+# A pin or a hold keeps a state from being freed (`tree/versions.pxd`).
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._store.state.elements cimport Element
-from tenure._store.tree.node cimport Item, Key, Root, field_ends_of
-from tenure._store.tree.tree cimport tree_find
+from tenure._store.tree.compiled cimport Item, Key, Root, field_ends_of, tree_find
 
 
 cdef inline const Item* field_ends_find(const char* base, const Root* root, uint32_t database, Key key) noexcept nogil:
@@ -26,8 +23,6 @@ cdef inline const Item* field_ends_find(const char* base, const Root* root, uint
 
 # Returns a field's expiry in milliseconds, or 0 if it has none. `ends` is the result of `field_ends_find`, and may be null.
 cdef int64_t field_end(const char* base, const Item* ends, Key field) noexcept nogil
-# Returns the earliest expiry in `ends`, and sets `field` to the field that has it.
-cdef int64_t first_field_end(const char* base, const Item* ends, Key* field) noexcept nogil
 cdef int64_t end_of_member(const Element* member) noexcept nogil
 # How many fields have expired by `time_ms`. They are the first members of `ends`, which may be null.
 cdef uint64_t expired_fields_count(const char* base, const Item* ends, int64_t time_ms) noexcept nogil

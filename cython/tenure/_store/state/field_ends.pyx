@@ -6,9 +6,7 @@ The TTLs of one hash's fields form a sorted set, ordered by expiry (`field_ends.
 from libc.stdint cimport uint64_t
 from libc.string cimport memcmp, memcpy
 
-from tenure._store.state.elements cimport Walk, element_find, elements_below, elements_count, walk_element, walk_first
-from tenure._store.tree.node cimport BY_KEY, FRONT_BYTES, OWN_DATABASE, item_content, item_key
-from tenure._store.tree.space cimport swapped64
+from tenure._store.tree.compiled cimport BY_KEY, FRONT_BYTES, OWN_DATABASE, item_content, item_key, swapped64
 
 
 cdef int64_t end_of_member(const Element* member) noexcept nogil:
@@ -23,6 +21,7 @@ cdef int64_t field_end(const char* base, const Item* ends, Key field) noexcept n
 
 
 cdef int64_t first_field_end(const char* base, const Item* ends, Key* field) noexcept nogil:
+    """Returns the earliest expiry in `ends`, and sets `field` to the field that has it."""
     cdef Element member
     cdef Walk w
     walk_first(&w, base, ends)

@@ -1,17 +1,15 @@
-"""Keyspace events: messages about a key, which the leader puts into the log along with the change itself.
-
-The setting `notify-keyspace-events` selects events by Redis's letters, and is stored in the group's own database. While the
-setting is empty, `Head.changed` is not filled. `_redis/keyspace_events.pyx` names the events of Redis commands.
-
-`Head.changed` lists the changed keys whose events are still to be emitted. The *group's own database* keeps internal
-records, apart from the clients' databases. An *effect* is one change as the log records it (`effects.pxd`). An *atomic
-write* is a set of changes that take effect together, under one new version.
-"""
+# Keyspace events: messages about a key, which the leader puts into the log along with the change itself.
+#
+# The setting `notify-keyspace-events` selects events by Redis's letters, and is stored in the group's own database. While the
+# setting is empty, `Head.changed` is not filled. `_redis/keyspace_events.pyx` names the events of Redis commands.
+#
+# `Head.changed` lists the changed keys whose events are still to be emitted. The *group's own database* keeps internal
+# records, apart from the clients' databases. An *effect* is one change as the log records it (`effects.pxd`). An *atomic
+# write* is a set of changes that take effect together, under one new version.
 
 from libc.stdint cimport uint32_t
 
-from tenure._store.state.effects cimport Head
-from tenure._store.tree.node cimport Key, Root
+from tenure._store.tree.compiled cimport Key, Root
 
 cdef enum EventFlag:
     # One bit for each letter of `notify-keyspace-events`, in the order of LETTERS in keyspace_events.pyx.

@@ -7,12 +7,7 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memset, strchr, strcmp, strlen
 
-from tenure._store.state.changes cimport EFFECT_DROP, EFFECT_STRING
-from tenure._store.state.effects cimport NEVER, end_of, key_find, put_message, put_string
-from tenure._store.state.elements cimport value_bytes
-from tenure._store.tree.codec cimport Reader, reader_of, take_bytes, take_number
-from tenure._store.tree.node cimport OWN_DATABASE, Item
-from tenure._store.tree.tree cimport keys_equal
+from tenure._store.tree.compiled cimport OWN_DATABASE, Item, Reader, keys_equal, reader_of, take_bytes, take_number
 
 cdef const char* LETTERS = b"KEg$lshzxetdmn"
 cdef const char* ALL = b"g$lshztxe"                       # the classes of events that the setting's letter A stands for

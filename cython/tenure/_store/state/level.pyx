@@ -10,11 +10,7 @@ from libc.string cimport memcmp, memset
 
 from tenure._core.evaluation cimport HEARD_ALL, HEARD_VOTERS, Builds
 from tenure._core.vec cimport Vec
-from tenure._store.state.effects cimport NEVER, key_find, put_string
-from tenure._store.state.elements cimport value_bytes
-from tenure._store.state.store cimport Level, Store, store_atomic_write
-from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, put_number, reader_of, take_number
-from tenure._store.tree.node cimport OWN_DATABASE, Item, Key
+from tenure._store.tree.compiled cimport NUMBER_BYTES, OWN_DATABASE, Item, Key, Reader, put_number, reader_of, take_number
 
 cdef enum:
     LONGEST_UNRECORDED_MS = 60000

@@ -1,25 +1,23 @@
-"""The memory limit, the eviction policy and the evictable databases: start-up values, and replicated changes.
-
-A change is stored with the value that the leader was started with, and applies only to members that were started with that
-value. So a change survives restarts and new leaders, but an operator can override it by starting with another value.
-
-    state      of the group's own database: key: a zero byte and "memory"; its value: numbers (tree/codec.pxd): a bit for
-               each changed setting, the marked databases, then for each setting its value at the start and its new one
-
-A cache *marks* its database as evictable, or protects it. Only release 01a181e4 stored marks in the record above. Those
-marks count as chosen databases, so they confine a policy to the marked databases. Leaders of that release rewrite the
-record with only the fields that they know. So marks and protections have a key of their own:
-
-    state      key: a zero byte and "caches"; its value: 16 bits for the marked databases, 16 for the protected; low byte first
-
-The *chosen* databases are those that the setting SETTING_DATABASES names for eviction. A *protected* database is never
-evicted. The *group's own database* keeps internal records, apart from the clients' databases.
-"""
+# The memory limit, the eviction policy and the evictable databases: start-up values, and replicated changes.
+#
+# A change is stored with the value that the leader was started with, and applies only to members that were started with that
+# value. So a change survives restarts and new leaders, but an operator can override it by starting with another value.
+#
+#     state      of the group's own database: key: a zero byte and "memory"; its value: numbers (tree/codec.pxd): a bit for
+#                each changed setting, the marked databases, then for each setting its value at the start and its new one
+#
+# A cache *marks* its database as evictable, or protects it. Only release 01a181e4 stored marks in the record above. Those
+# marks count as chosen databases, so they confine a policy to the marked databases. Leaders of that release rewrite the
+# record with only the fields that they know. So marks and protections have a key of their own:
+#
+#     state      key: a zero byte and "caches"; value: 16 bits for the marked databases, 16 for the protected; low byte first
+#
+# The *chosen* databases are those that the setting SETTING_DATABASES names for eviction. A *protected* database is never
+# evicted. The *group's own database* keeps internal records, apart from the clients' databases.
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from tenure._store.state.effects cimport Head
-from tenure._store.tree.node cimport Root
+from tenure._store.tree.compiled cimport Root
 
 cdef enum Policy:
     # These numbers are stored, and `EVICTION_POLICIES` in config.py lists the policies in the same order.

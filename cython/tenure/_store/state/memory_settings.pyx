@@ -9,10 +9,7 @@ from libc.stdint cimport UINT64_MAX, uint8_t
 from libc.string cimport memcmp, memset
 
 from tenure._core.vec cimport Vec
-from tenure._store.state.effects cimport NEVER, drop_key, key_find, put_string
-from tenure._store.state.elements cimport TYPE_STRING, value_bytes
-from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, put_number, reader_of, take_number
-from tenure._store.tree.node cimport OWN_DATABASE, Item, Key
+from tenure._store.tree.compiled cimport NUMBER_BYTES, OWN_DATABASE, Item, Key, Reader, put_number, reader_of, take_number
 
 cdef enum:
     CLIENTS_DATABASES = (1 << 16) - 1

@@ -7,12 +7,9 @@ the large answers of the idle ones (`old_answers.pxd`).
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
-from tenure._store.state.effects cimport key_find, put_element
-from tenure._store.state.elements cimport TYPE_HASH, Element, Walk, walk_element, walk_first, walk_next, walk_seek
-from tenure._store.state.eviction cimport evictable_bytes
-from tenure._store.state.store cimport Store, Sweep
-from tenure._store.tree.node cimport BY_KEY, OWN_DATABASE, Item, Key, item_key
-from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, keys_equal
+from tenure._store.tree.compiled cimport (
+    BY_KEY, OWN_DATABASE, Cursor, Item, Key, cursor_item, cursor_next, cursor_seek, item_key, keys_equal,
+)
 
 cdef enum:
     IDLE_MS = 600000

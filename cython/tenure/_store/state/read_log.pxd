@@ -1,14 +1,13 @@
-"""A read log: which keys the threads of one process have read since the member's loop last emptied it.
-
-The log is a small hash set of 64-bit *records*: the hash of a key in the upper half, and a count of reads in the lower.
-Readers never wait and use no atomic read-modify-write. So a race or a crowded bucket may lose a record or count it twice,
-which only makes eviction a little less exact. Since such errors are harmless, every access is relaxed.
-"""
+# A read log: which keys the threads of one process have read since the member's loop last emptied it.
+#
+# The log is a small hash set of 64-bit *records*: the hash of a key in the upper half, and a count of reads in the lower.
+# Readers never wait and use no atomic read-modify-write. So a race or a crowded bucket may lose a record or count it twice,
+# which only makes eviction a little less exact. Since such errors are harmless, every access is relaxed.
 
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic, memory_order_relaxed
 
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 
 cdef extern from "tenure/_store/state/read_log.hpp" namespace "tenure" nogil:
@@ -57,9 +56,6 @@ cdef inline void note_read(ReadLog* log, uint32_t database, Key key) noexcept no
         read_log_add(log, use_hash(database, key), 1)
 
 
-# Creates a log, whose pages take memory only once reads are recorded. Returns null if mmap fails.
-cdef ReadLog* read_log_new() noexcept nogil
-cdef void read_log_free(ReadLog* log) noexcept nogil
 cdef void read_log_follow(ReadLog* log, uint32_t databases) noexcept nogil      # sets which databases' reads are recorded
 # Empties the log, and passes each record to `take`. Only one thread may empty a log.
 cdef void read_log_drain(

@@ -7,6 +7,7 @@ from posix.mman cimport MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_
 
 
 cdef ReadLog* read_log_new() noexcept nogil:
+    """Creates a log, whose pages take memory only once reads are recorded. Returns null if mmap fails."""
     cdef void* at = mmap(NULL, sizeof(ReadLog), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
     return <ReadLog*>(NULL if at == MAP_FAILED else at)
 

@@ -1,22 +1,20 @@
-"""Relocation: a walk over the head that copies every node, item and blob out of the draining slabs.
-
-*Draining* slabs are the sparse ones that compaction wants emptied (`compaction.pxd`). Only the store's writer relocates.
-Each member does so by itself, and logs nothing. The copies are made just before the head is *sealed* as the state of a log
-entry. The originals are *retired* (freed once no reader needs them) like anything else that this entry replaced. So
-readers, holds and rollbacks need no new rule.
-
-The *head* is the state that the writer is changing. A *hold* keeps an older state for a slow reader. An item's *birth* is
-the version that created it. A *fresh* node belongs only to the head. See `tree/versions.pxd`. The invariants are:
-
-    a copy has the size of its original         so the counted memory of databases and collections stays right
-    a copied item keeps its birth               so no WATCH and no transaction notices it
-    the path to a copy is fresh                 so a rollback finds it
-"""
+# Relocation: a walk over the head that copies every node, item and blob out of the draining slabs.
+#
+# *Draining* slabs are the sparse ones that compaction wants emptied (`compaction.pxd`). Only the store's writer relocates.
+# Each member does so by itself, and logs nothing. The copies are made just before the head is *sealed* as the state of a log
+# entry. The originals are *retired* (freed once no reader needs them) like anything else that this entry replaced. So
+# readers, holds and rollbacks need no new rule.
+#
+# The *head* is the state that the writer is changing. A *hold* keeps an older state for a slow reader. An item's *birth* is
+# the version that created it. A *fresh* node belongs only to the head. See `tree/versions.pxd`. The invariants are:
+#
+#     a copy has the size of its original         so the counted memory of databases and collections stays right
+#     a copied item keeps its birth               so no WATCH and no transaction notices it
+#     the path to a copy is fresh                 so a rollback finds it
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.tree.versions cimport Versions
 
 cdef struct Bookmark:
     # Where a walk continues. The position is a key, since ranks and addresses change between two steps.
@@ -31,10 +29,3 @@ cdef struct Relocation:
     Bookmark among_elements     # the position within the collection whose key is `among_keys`
     int64_t budget              # the work left in the current step; a visit of an item costs 1
     uint64_t moved_bytes        # the bytes that all walks have copied so far
-
-
-# Continues the walk, and returns True if it is complete. The head must be newer than every sealed state, and no savepoint
-# may be open.
-cdef bint relocation_step(Relocation* r, Versions* v, int64_t budget) noexcept nogil
-# Frees the bookmarks. The next step begins a new walk.
-cdef void relocation_reset(Relocation* r) noexcept nogil

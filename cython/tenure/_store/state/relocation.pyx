@@ -7,14 +7,12 @@ memory that compaction wants emptied (`compaction.pxd`). A *bookmark* saves the 
 from libc.stdint cimport int32_t
 from libc.string cimport memcpy
 
-from tenure._store.state.effects cimport end_of
-from tenure._store.tree.node cimport (
-    BY_FRONT, BY_KEY, FORM_BLOB, FORM_TREES, KEYSPACES, MAX_LEVELS, StoredBlob, Database, Item, Key, Node, Trees, item_at, item_bytes,
-    item_key, item_value, node_bytes, node_children, node_items,
+from tenure._store.tree.compiled cimport (
+    BY_FRONT, BY_KEY, FORM_BLOB, FORM_TREES, KEYSPACES, LARGEST_SHARED, MAX_LEVELS, Cursor, Database, Item, Key, Node,
+    StoredBlob, Trees, Versions, blob_of_item, cursor_item, cursor_next, cursor_seek, is_fresh, item_at, item_bytes,
+    item_key, item_value, keys_equal, node_bytes, node_children, node_items, retire_item, retire_node, space_is_draining,
+    space_offset, space_take, versions_note_copy, versions_ready,
 )
-from tenure._store.tree.space cimport LARGEST_SHARED, space_is_draining, space_offset, space_take
-from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, keys_equal
-from tenure._store.tree.versions cimport blob_of_item, is_fresh, retire_item, retire_node, versions_note_copy, versions_ready
 
 cdef enum:
     COPY_COST = 4               # each copied block costs this much of `Relocation.budget`, plus 1 per BYTES_PER_COST
@@ -192,6 +190,9 @@ cdef bint walk_both(Relocation* r, Versions* v, uint32_t* first, uint32_t* secon
 
 
 cdef bint relocation_step(Relocation* r, Versions* v, int64_t budget) noexcept nogil:
+    """Continues the walk, and returns True if it is complete. The head must be newer than every sealed state, and no
+    savepoint may be open.
+    """
     cdef Database* d
     r.budget = budget
     # Only blocks created at version `floor` or later are changed in place, and the nodes that this step copies must be
@@ -207,6 +208,7 @@ cdef bint relocation_step(Relocation* r, Versions* v, int64_t budget) noexcept n
 
 
 cdef void relocation_reset(Relocation* r) noexcept nogil:
+    """Frees the bookmarks. The next step begins a new walk."""
     r.among_keys.key.release()
     r.among_elements.key.release()
     r.among_keys.in_second_tree = r.among_elements.in_second_tree = False

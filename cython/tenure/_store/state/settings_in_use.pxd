@@ -8,9 +8,7 @@ minutes after the last such process ends. Only the store's writer calls these fu
 from libc.stdint cimport uint32_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.tree.node cimport OWN_DATABASE, Key
-from tenure._store.tree.tree cimport tree_find, tree_rank
-from tenure._store.tree.versions cimport Versions
+from tenure._store.tree.compiled cimport OWN_DATABASE, Key, Versions, tree_find, tree_rank
 
 cdef enum:
     NOTICE_PREFIX_BYTES = 13

@@ -2,9 +2,7 @@
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from tenure._store.tree.node cimport KEYSPACES, Root
-from tenure._store.tree.space cimport allocated_bytes
-from tenure._store.tree.versions cimport Shared, Versions
+from tenure._store.tree.compiled cimport KEYSPACES, Root, Shared, Versions, allocated_bytes
 
 
 cdef inline uint64_t state_bytes(const Root* root) noexcept nogil:

@@ -1,34 +1,26 @@
-"""The store of one group on one member: the committed state and, on a leader, the uncommitted changes.
+# The store of one group on one member: the committed state and, on a leader, the uncommitted changes.
+#
+#     committed ... sealed entries, in the log ... the entry that is being written ... head
+#
+# The *head* is the newest state. A *sealed* state belongs to an entry that is not committed yet, and readers see only the
+# *published* state, the newest committed one (`tree/versions.pxd`). A follower applies entries. A leader *evaluates*
+# (executes) atomic writes against the head (`store_lead`), and collects their *effects*, the resulting changes, as an entry
+# (`store_entry`). When that entry is committed, the leader publishes the state that it already has. Changes that the log
+# refuses, or that another leader overwrites, are rolled back.
+#
+# One thread changes a store. While `Store.term` is 0, the store does not evaluate.
+#
+# An *atomic write* is a set of changes that take effect together, under one new version. A request's *language* is its format
+# (`machine.pxd`). A *paused* request has stopped partway, and is resumed later. A *keyspace* is a database, or the TTLs of
+# one database's hash fields (`field_ends.pxd`). The *group's time* is a clock that all members share
+# (`_raft/group_time.pyx`). The *date* is Unix time as the group sees it: the group's time plus a replicated offset.
 
-    committed ... sealed entries, in the log ... the entry that is being written ... head
-
-The *head* is the newest state. A *sealed* state belongs to an entry that is not committed yet, and readers see only the
-*published* state, the newest committed one (`tree/versions.pxd`). A follower applies entries. A leader *evaluates*
-(executes) atomic writes against the head (`store_lead`), and collects their *effects*, the resulting changes, as an entry
-(`store_entry`). When that entry is committed, the leader publishes the state that it already has. Changes that the log
-refuses, or that another leader overwrites, are rolled back.
-
-One thread changes a store. While `Store.term` is 0, the store does not evaluate.
-
-An *atomic write* is a set of changes that take effect together, under one new version. A request's *language* is its format
-(`machine.pxd`). A *paused* request has stopped partway, and is resumed later. A *keyspace* is a database, or the TTLs of
-one database's hash fields (`field_ends.pxd`). The *group's time* is a clock that all members share
-(`_raft/group_time.pyx`). The *date* is Unix time as the group sees it: the group's time plus a replicated offset.
-"""
-
-from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.evaluation cimport Committed
 from tenure._core.vec cimport Vec
-from tenure._store.state.compaction cimport Compaction
-from tenure._store.state.effects cimport Head
-from tenure._store.state.memory_settings cimport Eviction, MemorySettings
-from tenure._store.state.read_log cimport ReadLog
-from tenure._store.state.uses cimport Uses
-from tenure._store.tree.node cimport Item, Key, Root
-from tenure._store.tree.space cimport Space
-from tenure._store.tree.versions cimport Savepoint, Shared, Versions
+from tenure._store.tree.compiled cimport Item, Key, Root, Savepoint, Shared, Space, Versions
 
 cdef struct Listener:
     # A listener for Pub/Sub messages and changed keys. Its functions are called on the thread that changes the store.
@@ -193,13 +185,8 @@ cdef bint store_is_full(const Store* store) noexcept nogil
 # Returns the head's item for a key, or null if the key is absent or has expired. Removes an expired key, and a hash whose
 # fields have all expired; `ok` is False if there is no memory for that. A returned hash may have expired fields.
 cdef Item* store_key(Store* store, unsigned int database, Key key, bint* ok) noexcept nogil
-# Removes an expired key and emits its event. `key` may point into the item. False if an effect fails (effects.pxd).
-cdef bint store_expire(Store* store, uint32_t database, Key key) noexcept nogil
 # Removes one expired field of a hash and emits its event. Neither `key` nor `field` may point into the state.
 cdef bint store_expire_field(Store* store, uint32_t database, Key key, Key field) noexcept nogil
-# Removes the first `count` expired fields of a hash and emits their event. If these are all its fields, the key is dropped
-# with one effect.
-cdef bint store_expire_fields(Store* store, uint32_t database, Key key, uint64_t count) noexcept nogil
 # Logs the group's current time, if a key of the database has expired since the time that was last logged. The head's
 # `time_ms` then tells which keys are live, without a clock. Returns False without memory.
 cdef bint store_confirm_expiries(Store* store, uint32_t database) noexcept nogil

@@ -15,35 +15,12 @@ from libc.string cimport memcmp, memset
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport BLOB_HEADER_BYTES, blob_adopt, blob_new
-from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_now_ns, clock_wall_ms
-from tenure._store.state.blocked_requests cimport blocked_clear, blocked_withdraw
-from tenure._store.state.changes cimport (
-    EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SWAP, EFFECT_TIME,
-    MAX_VALUE, Change, take_change,
-)
-from tenure._store.state.compaction cimport compaction_relocate, compaction_sweep
-from tenure._store.state.effects cimport (
-    EFFECTS_DONE, EFFECTS_MALFORMED, EffectCode, drop_element, drop_key, effects_apply, end_of, head_release, key_find,
-    log_time, move_date, next_message, state_digest,
-)
-from tenure._store.state.elements cimport (
-    TYPE_HASH, Element, Walk, element_find, elements_count, value_bytes, walk_element, walk_select,
-)
-from tenure._store.state.expired_keys cimport expired_count
-from tenure._store.state.field_ends cimport expired_fields_count, field_ends_find, first_field_end, has_only_expired_fields
-from tenure._store.state.keyspace_events cimport NOTIFY_EXPIRED, NOTIFY_GENERIC, NOTIFY_HASH, event_flags_in, put_event
-from tenure._store.state.memory_settings cimport ALL_KEYS_LFU, SETTING_LIMIT, VOLATILE_LFU, eviction_of, memory_settings_in
-from tenure._store.state.read_log cimport read_log_follow, read_log_free, read_log_new
-from tenure._store.state.relocation cimport relocation_reset
+from tenure._core.compiled cimport clock_monotonic_coarse_ns, clock_now_ns, clock_wall_ms
 from tenure._store.state.state_size cimport head_bytes
-from tenure._store.state.uses cimport uses_release, uses_track
-from tenure._store.tree.codec cimport Reader, reader_of
-from tenure._store.tree.item_sums cimport weight
-from tenure._store.tree.node cimport BY_KEY, DATABASES, FRONT_BYTES, OWN_DATABASE, Item, Root, field_ends_of, item_key
-from tenure._store.tree.space cimport fetch, space_at, space_free, space_new
-from tenure._store.tree.tree cimport keys_equal, tree_select
-from tenure._store.tree.versions cimport (
-    versions_commit, versions_forget, versions_free, versions_new, versions_return, versions_save, versions_seal, versions_tidy,
+from tenure._store.tree.compiled cimport (
+    BY_KEY, DATABASES, FRONT_BYTES, OWN_DATABASE, Item, Reader, Root, fetch, field_ends_of, item_key, keys_equal, reader_of,
+    space_at, space_free, space_new, tree_select, versions_commit, versions_forget, versions_free, versions_new,
+    versions_return, versions_save, versions_seal, versions_tidy, weight,
 )
 
 cdef extern from *:
@@ -494,6 +471,9 @@ cdef bint store_expire_field(Store* s, uint32_t database, Key key, Key field) no
 
 
 cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t count) noexcept nogil:
+    """Removes the first `count` expired fields of a hash and emits their event. If these are all its fields, the key is
+    dropped with one effect.
+    """
     cdef const char* base = s.versions.base
     cdef size_t noted = s.head.changed.size
     cdef uint64_t left = count
@@ -537,6 +517,7 @@ cdef void dismiss_waiters(Store* s, Key key) noexcept nogil:
 
 
 cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
+    """Removes an expired key and emits its event. `key` may point into the item. False if an effect fails (effects.pxd)."""
     cdef size_t noted = s.head.changed.size
     if database == OWN_DATABASE and s.head.blocked.waiters.size:
         dismiss_waiters(s, key)

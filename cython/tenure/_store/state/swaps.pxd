@@ -1,16 +1,14 @@
-"""When each database was last swapped. `SWAPDB` changes the keys of two databases, but their items keep their versions.
-
-    state      of the group's own database: key: a zero byte, "swapped" and the database as one byte; its value is empty
-
-The version of that record is the version of the swap. The record is an ordinary key, so snapshots include it and older
-builds keep it.
-"""
+# When each database was last swapped. `SWAPDB` changes the keys of two databases, but their items keep their versions.
+#
+#     state      of the group's own database: key: a zero byte, "swapped" and the database as one byte; its value is empty
+#
+# The version of that record is the version of the swap. The record is an ordinary key, so snapshots include it and older
+# builds keep it.
 
 from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcpy
 
-from tenure._store.state.effects cimport NEVER, Head, key_find, put_string
-from tenure._store.tree.node cimport OWN_DATABASE, Item, Key, Root
+from tenure._store.tree.compiled cimport OWN_DATABASE, Item, Key, Root
 
 cdef enum:
     SWAP_KEY_BYTES = 9

@@ -1,18 +1,16 @@
-"""How recently, or how often, each key of the evictable databases was used: the data for LRU and LFU eviction.
-
-This *table of uses* is no part of the replicated state. Each member keeps its own, so that a new leader knows what is hot.
-The table learns of writes as they are applied, and of reads from read logs (`read_log.pxd`). Only the store's writer
-uses the table.
-
-Keys are known by a 32-bit hash. A hash is stored within a few slots of its *home* slot. If all of them are taken, it
-replaces the hash that was used longest ago. So the hashes of flushed keys need no removal. A key that is not in the table
-counts as last used when the table was begun. The table has shards that grow one at a time, which keeps each pause short.
-"""
+# How recently, or how often, each key of the evictable databases was used: the data for LRU and LFU eviction.
+#
+# This *table of uses* is no part of the replicated state. Each member keeps its own, so that a new leader knows what is hot.
+# The table learns of writes as they are applied, and of reads from read logs (`read_log.pxd`). Only the store's writer
+# uses the table.
+#
+# Keys are known by a 32-bit hash. A hash is stored within a few slots of its *home* slot. If all of them are taken, it
+# replaces the hash that was used longest ago. So the hashes of flushed keys need no removal. A key that is not in the table
+# counts as last used when the table was begun. The table has shards that grow one at a time, which keeps each pause short.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._store.state.read_log cimport ReadLog, read_log_add
-from tenure._store.tree.versions cimport Versions
+from tenure._store.tree.compiled cimport Versions
 
 cdef enum:
     USE_SHARDS = 64
@@ -66,19 +64,9 @@ cdef inline void uses_look_up(Uses* u, ReadLog* reads, uint32_t hash) noexcept n
     u.looked_up = hash
 
 
-# Sets which databases are tracked, and whether for LFU (`by_frequency`) or LRU. The table is cleared if tracking starts
-# or stops, or if `by_frequency` changes.
-cdef void uses_track(Uses* u, uint32_t databases, bint by_frequency) noexcept nogil
-cdef void uses_release(Uses* u) noexcept nogil
-
 # Counts the reads in `records` (read_log.pxd) as uses. Records need no validation: any 64-bit value is safe.
 cdef void uses_read(Uses* u, const uint64_t* records, size_t count) noexcept nogil
-cdef void uses_written(Uses* u, uint32_t hash, bint is_new) noexcept nogil
-cdef void uses_forget(Uses* u, uint32_t hash) noexcept nogil
 cdef void uses_set(Uses* u, uint32_t hash, int64_t idle_ms, uint32_t frequency) noexcept nogil
 
-# Prefetches the first slot that a lookup of `hash` probes. With `whole`, prefetches all slots that the hash may take,
-# since inserting a new hash reads them all.
-cdef void uses_prefetch(const Uses* u, uint32_t hash, bint whole) noexcept nogil
 # Returns the time since a key's last use. `frequency` receives Redis's logarithmic counter, or 0 without `by_frequency`.
 cdef int64_t uses_idle_ms(const Uses* u, uint32_t hash, uint32_t* frequency) noexcept nogil

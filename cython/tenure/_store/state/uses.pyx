@@ -3,10 +3,7 @@
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
 
-from tenure._store.state.read_log cimport MAX_READS
-from tenure._store.tree.node cimport OWN_DATABASE
-from tenure._store.tree.space cimport fetch
-from tenure._store.tree.tree cimport tree_count
+from tenure._store.tree.compiled cimport OWN_DATABASE, fetch, tree_count
 
 cdef enum:
     WINDOW = 16                 # the probe length: a hash is stored in one of this many consecutive slots
@@ -147,6 +144,9 @@ cdef void uses_release(Uses* u) noexcept nogil:
 
 
 cdef void uses_track(Uses* u, uint32_t databases, bint by_frequency) noexcept nogil:
+    """Sets which databases are tracked, and whether for LFU (`by_frequency`) or LRU. The table is cleared if tracking
+    starts or stops, or if `by_frequency` changes.
+    """
     if (databases == 0) != (u.databases == 0) or by_frequency != u.by_frequency:
         uses_release(u)
         u.begun_ms = u.now_ms = 0
@@ -198,6 +198,9 @@ cdef void uses_set(Uses* u, uint32_t hash, int64_t idle_ms, uint32_t frequency) 
 
 
 cdef void uses_prefetch(const Uses* u, uint32_t hash, bint whole) noexcept nogil:
+    """Prefetches the first slot that a lookup of `hash` probes. With `whole`, prefetches all slots that the hash may
+    take, since inserting a new hash reads them all.
+    """
     fetch_window(u, hash, WINDOW + 1 if whole else 1)
 
 

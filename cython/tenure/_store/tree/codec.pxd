@@ -1,14 +1,12 @@
-"""The encoding of numbers and byte strings in effects, requests and dumps. A number is a varint: 7 bits per byte, lowest
-first. A string is its size followed by its bytes.
+# The encoding of numbers and byte strings in effects, requests and dumps. A number is a varint: 7 bits per byte, lowest
+# first. A string is its size followed by its bytes.
+#
+# The `put_*` functions append to a `Vec`, in which the caller must have reserved the capacity. Reading is safe for any bytes:
+# it never passes the end of its input, and sets `Reader.bad` if the input is truncated or malformed.
 
-The `put_*` functions append to a `Vec`, in which the caller must have reserved the capacity. Reading is safe for any bytes:
-it never passes the end of its input, and sets `Reader.bad` if the input is truncated or malformed.
-"""
-
-from libc.stdint cimport uint32_t, uint64_t, uint8_t
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.tree.node cimport Key
 
 cdef enum:
     NUMBER_BYTES = 10           # the maximum size of an encoded number

@@ -1,14 +1,9 @@
-"""What an item adds to the digest and to the memory of its database or collection.
-
-An *item* is a key with its value, and a *blob* stores a long value outside of its item (`node.pxd`).
-"""
+# What an item adds to the digest and to the memory of its database or collection.
+#
+# An *item* is a key with its value, and a *blob* stores a long value outside of its item (`node.pxd`).
 
 from libc.stdint cimport uint64_t
 from libc.string cimport memcpy
-
-from tenure._store.tree.node cimport FORM_BLOB, FORM_TREES, StoredBlob, Item, Trees, item_bytes, item_value
-from tenure._store.tree.space cimport allocated_bytes
-from tenure._store.tree.versions cimport Versions, blob_of_item
 
 
 cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:

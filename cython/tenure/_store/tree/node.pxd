@@ -1,29 +1,26 @@
-"""The memory layout of items, nodes, blobs and roots in a space (`space.pxd`), with accessors and no other logic.
+# The memory layout of items, nodes, blobs and roots in a space (`space.pxd`), with accessors and no other logic.
+#
+# An *item* is a key with its value, immutable once readers can see it. Some keys begin with an 8-byte *sort prefix*
+# (`front`), so that two trees can share one item in different orders: one tree ignores the prefix, and the other sorts by it.
+# The sort prefix of a database's key is its expiry, and that of a sorted set's member is its score.
+#
+#     item    birth u64, key_size u32, value_size u16, form u8, type u8, key (its first `front` bytes included), value
+#
+# A *node* is an array of up to 32 entries after the common prefix of its keys:
+#
+#     node    birth u64, skip u32, level u8, capacity u8, count u8, shape u8, prefix (padded to a multiple of 8 bytes),
+#             heads: leaves u32, else u64; children u32 (inner nodes); items u32 (inner nodes: separators); counts u32 (inner)
+#
+# A key's *head* is its first bytes after the node's prefix, as a number that sorts like those bytes. A search compares
+# heads, and reads whole keys only where heads are equal. A *separator* is the key that divides two children of an inner node;
+# entry 0 has none. `skip` is the length of the node's common prefix. `shape` says whether keys include the sort prefix, and
+# whether this tree owns the items. `birth` is the version of the state that created the item or node (`versions.pxd`).
+#
+# A *space* is the memory region of a store, with its allocator (`space.pxd`). The *group's time* is a clock that all members
+# share (`_raft/group_time.pyx`). An *atomic write* is a set of changes that take effect together, under one new version.
 
-An *item* is a key with its value, immutable once readers can see it. Some keys begin with an 8-byte *sort prefix*
-(`front`), so that two trees can share one item in different orders: one tree ignores the prefix, and the other sorts by it.
-The sort prefix of a database's key is its expiry, and that of a sorted set's member is its score.
-
-    item    birth u64, key_size u32, value_size u16, form u8, type u8, key (its first `front` bytes included), value
-
-A *node* is an array of up to 32 entries after the common prefix of its keys:
-
-    node    birth u64, skip u32, level u8, capacity u8, count u8, shape u8, prefix (padded to a multiple of 8 bytes),
-            heads: of leaves u32, else u64; children u32 (inner nodes); items u32 (inner nodes: separators); counts u32 (inner)
-
-A key's *head* is its first bytes after the node's prefix, as a number that sorts like those bytes. A search compares
-heads, and reads whole keys only where heads are equal. A *separator* is the key that divides two children of an inner node;
-entry 0 has none. `skip` is the length of the node's common prefix. `shape` says whether keys include the sort prefix, and
-whether this tree owns the items. `birth` is the version of the state that created the item or node (`versions.pxd`).
-
-A *space* is the memory region of a store, with its allocator (`space.pxd`). The *group's time* is a clock that all members
-share (`_raft/group_time.pyx`). An *atomic write* is a set of changes that take effect together, under one new version.
-"""
-
-from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t, uint8_t
+from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp
-
-from tenure._store.tree.space cimport space_at
 
 cdef enum:
     ENTRIES = 32                # the maximum number of entries in a node

@@ -1,15 +1,14 @@
-"""A slab: 1 MiB of a space's addresses, for blocks of one size. Only the space's own thread uses the slab.
+# A slab: 1 MiB of a space's addresses, for blocks of one size. Only the space's own thread uses the slab.
+#
+# Free blocks are linked through their first bytes. A page without a block in use can be returned to the system, and is then
+# a *hole*, which cannot store such a link:
+#
+#     a block below `cut` is in use, or is on the free list, or overlaps a hole: exactly one of the three
+#
+# A *space* is the memory region of a store, with its allocator (`space.pxd`). A *large block* is too large to share a slab,
+# and takes one or more whole slabs.
 
-Free blocks are linked through their first bytes. A page without a block in use can be returned to the system, and is then
-a *hole*, which cannot store such a link:
-
-    a block below `cut` is in use, or is on the free list, or overlaps a hole: exactly one of the three
-
-A *space* is the memory region of a store, with its allocator (`space.pxd`). A *large block* is too large to share a slab,
-and takes one or more whole slabs.
-"""
-
-from libc.stdint cimport uint32_t, uint64_t, uint8_t
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 cdef enum:
     SLAB_BYTES = 1 << 20
@@ -34,15 +33,3 @@ cdef struct Slab:
 
 cdef inline uint64_t slab_resident_bytes(const Slab* slab) noexcept nogil:
     return slab.touched - slab.hole_bytes
-
-
-# In the functions below, `base` is the space's first address and `number` is the slab's index. `shared` says that the space
-# is mapped from a file.
-
-# Returns the memory beyond the first `kept_bytes` to the system.
-cdef void slab_return_tail(Slab* slab, char* base, uint32_t number, uint32_t kept_bytes, bint shared) noexcept nogil
-# Returns all pages without a block in use to the system.
-cdef void slab_make_holes(Slab* slab, char* base, uint32_t number, uint32_t block_bytes, bint shared) noexcept nogil
-# Takes holes (pages that were returned to the system) back into use, starting with the first, until at least one block
-# can be put on the free list.
-cdef void slab_fill_hole(Slab* slab, char* base, uint32_t number, uint32_t block_bytes) noexcept nogil

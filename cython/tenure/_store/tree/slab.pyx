@@ -1,6 +1,8 @@
 """Returns the free pages of a slab to the system, and takes them into use again.
 
 A *slab* is 1 MiB of addresses for blocks of one size. A *hole* is a page of a slab that was returned to the system.
+
+`base` is the space's first address, and `number` is the slab's index. `shared` says that the space is mapped from a file.
 """
 
 from libc.string cimport memcpy, memset
@@ -61,6 +63,7 @@ cdef void return_range(char* base, uint32_t number, uint32_t begin, uint32_t end
 
 
 cdef void slab_return_tail(Slab* slab, char* base, uint32_t number, uint32_t kept_bytes, bint shared) noexcept nogil:
+    """Returns the memory beyond the first `kept_bytes` to the system."""
     if slab.touched >= kept_bytes + PAGE_BYTES:
         return_range(base, number, kept_bytes, SLAB_BYTES, shared)
     slab.touched = kept_bytes
@@ -83,6 +86,7 @@ cdef void add_holes(Slab* slab, char* base, uint32_t number, const uint64_t* nee
 
 
 cdef void slab_make_holes(Slab* slab, char* base, uint32_t number, uint32_t block_bytes, bint shared) noexcept nogil:
+    """Returns all pages without a block in use to the system."""
     cdef uint64_t listed[OFFSETS >> 6]
     cdef uint64_t needed[4]
     cdef uint32_t free_offset = slab.free, offset = 0, page
@@ -106,6 +110,9 @@ cdef void slab_make_holes(Slab* slab, char* base, uint32_t number, uint32_t bloc
 
 
 cdef void slab_fill_hole(Slab* slab, char* base, uint32_t number, uint32_t block_bytes) noexcept nogil:
+    """Takes holes (pages that were returned to the system) back into use, starting with the first, until at least one
+    block can be put on the free list.
+    """
     cdef uint64_t before[4]
     cdef uint32_t page = 0, offset
     memcpy(before, slab.holes, sizeof(before))

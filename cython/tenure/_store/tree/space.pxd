@@ -1,24 +1,21 @@
-"""The space: the memory region that holds all of a store's data, and its allocator.
-
-The space is one reserved address range. References into it are *offsets*, never pointers: 32 bits, in multiples of 16
-bytes. Offsets are half the size of pointers, and are valid in every process that maps the space. Offset 0 is null.
-
-    address of an offset p = base + 16 p
-
-Blocks come from slabs of 1 MiB, each for one block size; a block above 512 KiB takes whole slabs, but only
-its pages count as memory in use.
-`space_tidy` returns empty slabs to the system, at about 0.2 ms each. Freeing a block requires its size.
-
-One thread allocates and frees. A second thread can allocate concurrently from a *sibling*: a second space with its own
-slabs in the same address range (`space_new_sibling`), until the two spaces are merged. Only `space_ready` can fail. After
-that call succeeds, the requested bytes are available in blocks of any size, so a change that has begun always completes.
-
-A *draining* slab gets no new blocks, because compaction is moving its blocks out (`state/compaction.pxd`).
-"""
+# The space: the memory region that holds all of a store's data, and its allocator.
+#
+# The space is one reserved address range. References into it are *offsets*, never pointers: 32 bits, in multiples of 16
+# bytes. Offsets are half the size of pointers, and are valid in every process that maps the space. Offset 0 is null.
+#
+#     address of an offset p = base + 16 p
+#
+# Blocks come from slabs of 1 MiB, each for one block size; a block above 512 KiB takes whole slabs, but only
+# its pages count as memory in use.
+# `space_tidy` returns empty slabs to the system, at about 0.2 ms each. Freeing a block requires its size.
+#
+# One thread allocates and frees. A second thread can allocate concurrently from a *sibling*: a second space with its own
+# slabs in the same address range (`space_new_sibling`), until the two spaces are merged. Only `space_ready` can fail. After
+# that call succeeds, the requested bytes are available in blocks of any size, so a change that has begun always completes.
+#
+# A *draining* slab gets no new blocks, because compaction is moving its blocks out (`state/compaction.pxd`).
 
 from libc.stdint cimport uint32_t, uint64_t
-
-from tenure._store.tree.slab cimport SLAB_BYTES, Slab
 
 
 cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
@@ -89,9 +86,6 @@ cdef void space_merge(Space* space, Space* other) noexcept nogil
 cdef bint space_ready(const Space* space, uint64_t bytes) noexcept nogil
 # Allocates a block of at least `bytes`. Call space_ready first.
 cdef void* space_take(Space* space, uint64_t bytes) noexcept nogil
-cdef void space_give(Space* space, void* block, uint64_t bytes) noexcept nogil
-# Returns the memory of up to `limit` empty slabs to the system. True if there are more.
-cdef bint space_tidy(Space* space, uint32_t limit) noexcept nogil
 # Returns the memory that a block of `bytes` takes: its size class, or whole pages if it is too large to share a slab.
 cdef uint64_t space_allocated_bytes(uint64_t bytes) noexcept nogil
 

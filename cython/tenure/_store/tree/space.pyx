@@ -5,8 +5,8 @@ Size classes grow by 16 bytes up to 1 KiB, then by an eighth of a power of two u
 list, and blocks are allocated from the first slab. A slab that becomes empty is released, unless it is the only one in
 its list. Otherwise a store that puts and deletes one key at the border of a slab would ask the system for memory each time.
 
-By default the system provides memory page by page, at one page fault each. So a slab prefaults `PREFAULT_BYTES` bytes at a time,
-but only once it has filled its first step. A slab thus never has twice the memory that it needs, and small stores stay
+By default the system provides memory page by page, at one page fault each. So a slab prefaults `PREFAULT_BYTES` bytes at a
+time, but only once it has filled its first step. A slab thus never has twice the memory that it needs, and small stores stay
 small.
 
 A *space* is one thread's allocator, and a *region* is the address range that its slabs lie in. Two spaces that share a
@@ -15,22 +15,17 @@ region are *siblings*. A *slab* is 1 MiB of that range.
 
 import gc
 
-from libc.stdint cimport uint32_t, uint64_t, uint8_t
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
 from posix.unistd cimport close
-
-from tenure._store.tree.slab cimport PAGE_BYTES, slab_fill_hole, slab_make_holes, slab_resident_bytes, slab_return_tail
 
 
 cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
     char* space_map(size_t bytes, size_t align, bint shared, int* fd) noexcept
     void space_unmap(char* base, size_t bytes, int fd) noexcept
-    void pages_give_back(char* begin, size_t bytes, bint shared) noexcept
-    void block_taken(void* block, size_t bytes) noexcept
     uint32_t glance(const uint32_t* word) noexcept
     void grow_word(uint32_t* word, uint32_t by) noexcept
-    void block_given(void* block, size_t bytes) noexcept
 
 
 cdef extern from "<sys/mman.h>" nogil:
@@ -230,6 +225,7 @@ cdef uint32_t take_emptied_run(Space* s, uint32_t count) noexcept nogil:
 
 
 cdef bint space_tidy(Space* s, uint32_t limit) noexcept nogil:
+    """Returns the memory of up to `limit` empty slabs to the system. True if there are more."""
     cdef Region* r = s.region
     cdef uint32_t number
     while s.emptied and limit:

@@ -1,39 +1,36 @@
-"""Versions: the states of a store that exist at once, their readers, and the reclamation of their memory.
-
-    head        the state that the writer is changing: every atomic write increments `version`
-    sealed      states after entries of the log that are not committed yet; the head may go back to each of them
-    published   the newest committed state; readers see it, and nothing else
-
-A *block* is a node or an item, and its *birth* is the version that created it. A block that was born at or after the
-`floor` is *fresh*: it belongs only to the head, so it is changed in place and freed at once. An older block is copied, and
-the original is *retired*: kept until no state that contains it can be read.
-
-A reader *pins*: it writes the newest version into a slot, and then loads the published *root*, the record of a state's
-trees. Until the reader unpins, no block of this root or of a later one is freed. Pins are short. A reader that takes longer
-*holds* a root that it has pinned. A retired block is then kept by the newest hold that contains it. When that hold ends,
-the block is freed, or passed to the next older hold (as file systems do with the blocks of snapshots). Only committed
-states are pinned and held.
-
-Version numbers are the same on all members. A leader that rolls its head back reuses the numbers for other atomic
-writes, after freeing everything that the undone writes created.
-
-One thread writes. Any thread may pin and hold.
-
-Freeing goes in steps, because a dropped tree, a slow reader or an old hold can leave any number of blocks to free. A commit
-frees about as many blocks as it has changed, so that the backlog does not grow under writes. `versions_tidy` frees the
-rest, up to a limit for each call.
-
-A *space* is the memory region of a store, with its allocator (`space.pxd`). An *atomic write* is a set of changes that take
-effect together, under one new version.
-"""
+# Versions: the states of a store that exist at once, their readers, and the reclamation of their memory.
+#
+#     head        the state that the writer is changing: every atomic write increments `version`
+#     sealed      states after entries of the log that are not committed yet; the head may go back to each of them
+#     published   the newest committed state; readers see it, and nothing else
+#
+# A *block* is a node or an item, and its *birth* is the version that created it. A block that was born at or after the
+# `floor` is *fresh*: it belongs only to the head, so it is changed in place and freed at once. An older block is copied, and
+# the original is *retired*: kept until no state that contains it can be read.
+#
+# A reader *pins*: it writes the newest version into a slot, and then loads the published *root*, the record of a state's
+# trees. Until the reader unpins, no block of this root or of a later one is freed. Pins are short. A reader that takes longer
+# *holds* a root that it has pinned. A retired block is then kept by the newest hold that contains it. When that hold ends,
+# the block is freed, or passed to the next older hold (as file systems do with the blocks of snapshots). Only committed
+# states are pinned and held.
+#
+# Version numbers are the same on all members. A leader that rolls its head back reuses the numbers for other atomic
+# writes, after freeing everything that the undone writes created.
+#
+# One thread writes. Any thread may pin and hold.
+#
+# Freeing goes in steps, because a dropped tree, a slow reader or an old hold can leave any number of blocks to free. A commit
+# frees about as many blocks as it has changed, so that the backlog does not grow under writes. `versions_tidy` frees the
+# rest, up to a limit for each call.
+#
+# A *space* is the memory region of a store, with its allocator (`space.pxd`). An *atomic write* is a set of changes that take
+# effect together, under one new version.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
 from tenure._core.vec cimport Vec
 from tenure._store.tree.block_queue cimport BlockQueue
-from tenure._store.tree.node cimport StoredBlob, Item, Node, Root
-from tenure._store.tree.space cimport Space
 
 
 cdef extern from "tenure/_store/tree/versions.hpp" namespace "tenure" nogil:

@@ -19,14 +19,6 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, memset
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_order_release, memory_order_seq_cst
 
-from tenure._store.tree.node cimport (
-    BORROWS, FORM_BLOB, FORM_TREES, KEYSPACES, StoredBlob, Database, Item, Node, Root, Trees, item_bytes, item_value, node_bytes,
-    node_children, node_items,
-)
-from tenure._store.tree.space cimport (
-    allocated_bytes, fetch_to_write, space_at, space_give, space_offset, space_ready, space_take, space_tidy,
-)
-
 
 cdef extern from "tenure/_store/tree/versions.hpp" namespace "tenure" nogil:
     Shared* shared_begin(void* at) noexcept

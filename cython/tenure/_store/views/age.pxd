@@ -8,8 +8,8 @@ from libc.math cimport INFINITY
 from libc.stdint cimport int64_t
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 
-from tenure._core.clock cimport clock_now_ns
-from tenure._store.tree.versions cimport Shared
+from tenure._core.compiled cimport clock_now_ns
+from tenure._store.tree.compiled cimport Shared
 
 
 cdef inline double at_most_s(const Shared* shared, int64_t measured_ns) noexcept nogil:

@@ -21,17 +21,11 @@ from cpython.exc cimport PyErr_CheckSignals, PyErr_SetFromErrno
 from libcpp.atomic cimport memory_order_relaxed, memory_order_release, memory_order_seq_cst
 from posix.mman cimport munmap
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._core.fence cimport is_whole
-from tenure._store.tree.node cimport Root
-from tenure._store.tree.space cimport space_at
-from tenure._store.tree.versions cimport Shared
-from tenure._store.views.journal cimport Journal
+from tenure._core.compiled cimport clock_monotonic_ns, is_whole
+from tenure._store.tree.compiled cimport Root, Shared, space_at
 from tenure._store.views.mapping cimport HOLD_CELLS, READABLE_BYTES, clock_offset_ns, round_sleep, slot_page_map, store_map
 from tenure._store.views.prefix_filter cimport filter_sleep
-from tenure._store.views.reading cimport Held, view_check
 
-from tenure._store.views.held_state import Snapshot
 from tenure.errors import Overloaded
 
 cdef enum:
@@ -196,7 +190,3 @@ cdef class AttachedReader(View):
     def hold(self):
         """Hold the newest committed state until the returned `Snapshot` is freed."""
         return Snapshot(self)
-
-
-# The names under which Python imports these.
-Reader = AttachedReader

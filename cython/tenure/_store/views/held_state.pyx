@@ -6,23 +6,16 @@ state, so a snapshot gives the same answers for ever, on every member. To *hold*
 """
 
 cimport cython
+from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
-
-from tenure._store.state.effects cimport end_of
-from tenure._store.state.elements cimport (
-    TYPE_STRING, Element, Walk, elements_count, front_bytes, value_bytes, walk_element, walk_first, walk_next,
+from tenure._store.state.compiled cimport (
+    TYPE_STRING, Element, Walk, elements_count, end_of, front_bytes, group_time_ms, live_between, stored_between,
+    value_bytes, walk_element, walk_first, walk_next,
 )
-from tenure._store.state.expired_keys cimport live_between, stored_between
-from tenure._store.state.store cimport group_time_ms
-from tenure._store.tree.node cimport BY_KEY, FRONT_BYTES, Item, Key, Root, item_key
-from tenure._store.tree.space cimport swapped64
-from tenure._store.tree.tree cimport (
-    Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, cursor_select, key_compare, tree_rank,
-)
-from tenure._store.views.reading cimport (
-    EXPIRY_PASSED, Held, View, expiry_state_of, held_get, is_ours, key_of, string_of, view_check, view_hold,
+from tenure._store.tree.compiled cimport (
+    BY_KEY, FRONT_BYTES, Cursor, Item, Key, Root, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek,
+    cursor_select, item_key, key_compare, swapped64, tree_rank,
 )
 
 cdef enum:

@@ -1,19 +1,18 @@
-"""The journal: a ring of recently applied entries, for watchers. It overwrites the oldest.
-
-    record     version before it, version after it, size of the entry in bytes, the entry; in words of 8 bytes
-
-The applying thread writes and never waits. Readers copy a record and then check that it was not overwritten. Versions are
-the same on all members, so a reader can continue on another member or after a restart, if the ring reaches back far
-enough.
-
-Only strings of database 0 can be watched. Once another database is in use, atomic writes that change no such string are
-left out, so that a cache does not overwrite the watchers' history. One empty summary (journal_summary.pxd) stands for any
-number of omitted writes. That summary is added before the next record, so each record still begins at the version at which
-the previous record ends.
-
-A *version* counts the store's atomic writes. A *position* counts words since the journal was created. A process's *filter*
-has the key prefixes that the process watches (prefix_filter.hpp).
-"""
+# The journal: a ring of recently applied entries, for watchers. It overwrites the oldest.
+#
+#     record     version before it, version after it, size of the entry in bytes, the entry; in words of 8 bytes
+#
+# The applying thread writes and never waits. Readers copy a record and then check that it was not overwritten. Versions are
+# the same on all members, so a reader can continue on another member or after a restart, if the ring reaches back far
+# enough.
+#
+# Only strings of database 0 can be watched. Once another database is in use, atomic writes that change no such string are
+# left out, so that a cache does not overwrite the watchers' history. One empty summary (journal_summary.pxd) stands for any
+# number of omitted writes. That summary is added before the next record, so each record still begins at the version at which
+# the previous record ends.
+#
+# A *version* counts the store's atomic writes. A *position* counts words since the journal was created. A process's *filter*
+# has the key prefixes that the process watches (prefix_filter.hpp).
 
 from libc.stdint cimport uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -78,6 +77,3 @@ cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil
 
 # Reads the record at position `at`. With `head`, reads only its versions and size, without the entry.
 cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil
-# Speeds up the search for `version`: starting at position `at`, jumps over most of the records that end before that
-# version, without reading each. Returns the new position.
-cdef uint64_t journal_skip(const Journal* j, uint64_t at, uint64_t version) noexcept nogil

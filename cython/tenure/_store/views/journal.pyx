@@ -12,7 +12,6 @@ from libcpp.atomic cimport (
     memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release, memory_order_seq_cst,
 )
 
-from tenure._store.views.journal_summary cimport SUMMARY, SUMMARY_BYTES, atomic_write_bytes, effects_match, summarise
 from tenure._store.views.prefix_filter cimport filter_is_empty, filter_wake
 
 
@@ -224,6 +223,9 @@ cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* 
 
 
 cdef uint64_t journal_skip(const Journal* j, uint64_t at, uint64_t version) noexcept nogil:
+    """Speeds up the search for `version`: starting at position `at`, jumps over most of the records that end before that
+    version, without reading each. Returns the new position.
+    """
     cdef uint64_t i, landmark
     cdef Record record
     for i in range(JOURNAL_LANDMARKS):

@@ -1,16 +1,12 @@
-"""A *summary* replaces an atomic write that is too large for the journal. It lists the changed keys, cut to one length.
-
-    summary    SUMMARY u8, the length u8 at which keys were cut, then the keys as strings (tree/codec.pxd), in no order
-
-A watcher whose range has none of these keys continues. A watcher whose range may have one has missed a change.
-
-The *journal* is the ring of recent log entries that watchers read (journal.pxd). *Effects* are the changes in an entry.
-"""
+# A *summary* replaces an atomic write that is too large for the journal. It lists the changed keys, cut to one length.
+#
+#     summary    SUMMARY u8, the length u8 at which keys were cut, then the keys as strings (tree/codec.pxd), in no order
+#
+# A watcher whose range has none of these keys continues. A watcher whose range may have one has missed a change.
+#
+# The *journal* is the ring of recent log entries that watchers read (journal.pxd). *Effects* are the changes in an entry.
 
 from libc.stdint cimport uint64_t
-
-from tenure._store.tree.node cimport Key
-from tenure._store.views.prefix_filter cimport PrefixFilter
 
 cdef enum:
     SUMMARY = 0x80              # the first byte of a summary, which tells it apart from a recorded log entry
@@ -19,10 +15,3 @@ cdef enum:
 # Returns the size of the effects of the atomic write that begins at `at`, or 0 if the effects are damaged.
 # `is_watched` receives whether the effects may change a string of database 0.
 cdef uint64_t atomic_write_bytes(const char* at, const char* end, bint* is_watched) noexcept nogil
-# Writes the summary of `effects`, at most SUMMARY_BYTES, and returns its size. Returns 0 if the effects replace all of
-# database 0, or are damaged.
-cdef uint64_t summarise(const char* effects, uint64_t size, char* into) noexcept nogil
-# Whether a key with first <= key < end may have changed. If `end.bytes` is null, there is no upper bound.
-cdef bint summary_touches(const char* summary, uint64_t size, Key first, Key end) noexcept nogil
-# Whether these effects may concern a watcher of a prefix in `f`.
-cdef bint effects_match(const char* at, const char* end, const PrefixFilter* f) noexcept nogil

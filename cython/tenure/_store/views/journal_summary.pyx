@@ -7,13 +7,12 @@
 from libc.stdint cimport uint8_t, uint32_t
 from libc.string cimport memcpy, memset
 
-from tenure._store.state.changes cimport (
+from tenure._store.state.compiled cimport (
     ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_END, EFFECT_FLUSH, EFFECT_MOVE, EFFECT_SPLICE,
     EFFECT_STRING, EFFECT_SWAP, Change, take_change,
 )
-from tenure._store.tree.codec cimport Reader, take_bytes
-from tenure._store.tree.tree cimport key_compare
-from tenure._store.views.prefix_filter cimport filter_matches
+from tenure._store.tree.compiled cimport Key, Reader, key_compare, take_bytes
+from tenure._store.views.prefix_filter cimport PrefixFilter, filter_matches
 
 cdef enum:
     LONGEST = 127               # a summary truncates keys to at most this many bytes, so that a length fits in one byte
@@ -54,6 +53,7 @@ cdef inline bint concerns_watchers(const Change* c) noexcept nogil:
 
 
 cdef bint effects_match(const char* at, const char* end, const PrefixFilter* f) noexcept nogil:
+    """Whether these effects may concern a watcher of a prefix in `f`."""
     cdef Reader r = Reader(at, end, False)
     cdef Change c
     memset(&c, 0, sizeof(c))
@@ -105,6 +105,9 @@ cdef uint64_t atomic_write_bytes(const char* at, const char* end, bint* is_watch
 
 
 cdef uint64_t summarise(const char* effects, uint64_t size, char* into) noexcept nogil:
+    """Writes the summary of `effects`, at most SUMMARY_BYTES, and returns its size. Returns 0 if the effects replace all
+    of database 0, or are damaged.
+    """
     cdef uint32_t length = LONGEST
     cdef Writer w
     while length:
@@ -120,6 +123,7 @@ cdef uint64_t summarise(const char* effects, uint64_t size, char* into) noexcept
 
 
 cdef bint summary_touches(const char* summary, uint64_t size, Key first, Key end) noexcept nogil:
+    """Whether a key with first <= key < end may have changed. If `end.bytes` is null, there is no upper bound."""
     cdef Reader r = Reader(summary + 2, summary + size, False)
     cdef uint32_t length = <uint8_t>summary[1]
     cdef Key key

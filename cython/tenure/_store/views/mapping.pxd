@@ -3,9 +3,9 @@
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
-from tenure._core.lease cimport LeaseWord
-from tenure._store.state.read_log cimport ReadLog
-from tenure._store.tree.versions cimport Slots
+from tenure._core.compiled cimport LeaseWord
+from tenure._store.state.compiled cimport ReadLog
+from tenure._store.tree.compiled cimport Slots
 from tenure._store.views.prefix_filter cimport PrefixFilter
 
 

@@ -1,25 +1,21 @@
-"""What Python sees of a committed state: values as bytes, and whether a key has expired. Any thread that has the GIL.
-
-A `View` reads the newest committed state, in the member's process (`LocalView`) or in an attached one (`attached.Reader`).
-
-A key that has expired only by a member's clock is UNDECIDED: another member may still show it. The group then confirms the
-expiry: a request that reads the key either removes the key, or finds by the group's time that it has not expired.
-Reads with `settled` ignore the clock, and use only the time recorded in the state.
-
-A *pin* keeps a state readable for one lookup, and a *hold* for longer; see tree/versions.pxd.
-
-The *group's time* is the clock that all members share. An *attached* process maps the store of a member in another process,
-and lists its holds in the cells of a shared *slot page* (mapping.hpp).
-"""
+# What Python sees of a committed state: values as bytes, and whether a key has expired. Any thread that has the GIL.
+#
+# A `View` reads the newest committed state, in the member's process (`LocalView`) or in an attached one (`attached.Reader`).
+#
+# A key that has expired only by a member's clock is UNDECIDED: another member may still show it. The group then confirms the
+# expiry: a request that reads the key either removes the key, or finds by the group's time that it has not expired.
+# Reads with `settled` ignore the clock, and use only the time recorded in the state.
+#
+# A *pin* keeps a state readable for one lookup, and a *hold* for longer; see tree/versions.pxd.
+#
+# The *group's time* is the clock that all members share. An *attached* process maps the store of a member in another process,
+# and lists its holds in the cells of a shared *slot page* (mapping.hpp).
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic, memory_order_relaxed
 
-from tenure._store.state.read_log cimport ReadLog
-from tenure._store.state.store cimport Store
-from tenure._store.tree.node cimport Item, Key, Root
-from tenure._store.tree.versions cimport Hold, Shared, Slots
-from tenure._store.views.journal cimport Journal
+from tenure._store.state.compiled cimport ReadLog, Store
+from tenure._store.tree.compiled cimport Hold, Item, Key, Root, Shared, Slots
 from tenure._store.views.prefix_filter cimport PrefixFilter
 
 cdef enum ExpiryState:
@@ -57,7 +53,6 @@ cdef inline bint is_ours(View view) noexcept:
 
 
 cdef View local_view(Store* store, Journal* journal)    # takes over one reference to `store` and one to `journal`
-cdef View view_of(object machine)                       # the view of a `KeyValueMachine`; a view is returned as it is
 cdef int view_check(View view, uint32_t database) except -1
 
 # Whether a key has expired. With `clock`, a key that has expired by this member's estimate of the group's time, but not by
@@ -73,8 +68,6 @@ cdef bint reads_key(object key, Key* name) except -1
 # Returns a key's string value, None if the key is missing, or UNDECIDED. Raises InvalidArgument for a collection.
 cdef object view_get(View view, uint32_t database, Key key, bint settled)
 cdef object view_get_many(View view, uint32_t database, tuple keys, bint settled)
-# Returns a key's string value if the key has not changed since `version`, even if it has expired; else None.
-cdef object view_get_unchanged(View view, uint32_t database, Key key, uint64_t version)
 # Returns the remaining TTL of a key of any type: -1 if it has none, None if the key is missing, or UNDECIDED.
 cdef object view_ttl_ms(View view, uint32_t database, Key key, bint settled)
 # Returns a copy of the newest state's root. The state is not pinned, so its trees may be freed: use only plain fields
@@ -83,6 +76,4 @@ cdef Root view_root(View view) except *
 
 # ---- reads of a held state, which stays readable while the store changes
 
-cdef int view_hold(View view, Held* into) except -1     # holds the newest state until `end_hold`
-cdef object held_get(View view, const Root* root, uint32_t database, Key key)
 cdef object string_of(const char* base, const Item* item)

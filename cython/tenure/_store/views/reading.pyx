@@ -14,24 +14,19 @@ read; cursors need a hold. A5 and A6 are rules in docs/internals/design/0012-att
 import enum
 
 cimport cython
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.unicode cimport PyUnicode_AsUTF8AndSize
 from libc.stdint cimport UINT32_MAX
 from libc.string cimport memcpy
 from libcpp.atomic cimport memory_order_relaxed, memory_order_release, memory_order_seq_cst
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
-from cpython.unicode cimport PyUnicode_AsUTF8AndSize
-
-from tenure._store.state.effects cimport end_of, state_digest
-from tenure._store.state.elements cimport TYPE_STRING, value_bytes
-from tenure._store.state.read_log cimport note_read
-from tenure._store.state.store cimport date_of, group_time_ms, store_release
-from tenure._store.tree.node cimport DATABASES
-from tenure._store.tree.space cimport space_at
-from tenure._store.tree.tree cimport tree_count, tree_find
-from tenure._store.tree.versions cimport NO_VERSION, ReaderSlot, hold_end, slot_is_intact, slots_take, versions_hold
-from tenure._store.views.journal cimport journal_release
+from tenure._store.state.compiled cimport (
+    TYPE_STRING, date_of, end_of, group_time_ms, note_read, state_digest, store_release, value_bytes,
+)
+from tenure._store.tree.compiled cimport (
+    DATABASES, NO_VERSION, ReaderSlot, hold_end, slot_is_intact, slots_take, space_at, tree_count, tree_find, versions_hold,
+)
 from tenure._store.views.prefix_filter cimport filter_sleep
-from tenure._store.views.received cimport received_time_ms
 
 from tenure.errors import ForkedProcess, InvalidArgument
 
@@ -138,6 +133,7 @@ cdef Root view_root(View view) except *:
 
 
 cdef int view_hold(View view, Held* into) except -1:
+    """Holds the newest state until `end_hold`."""
     cdef Pin pin
     view_check(view, 0)
     while True:
@@ -286,6 +282,7 @@ cdef object view_get_many(View view, uint32_t database, tuple keys, bint settled
 
 
 cdef object view_get_unchanged(View view, uint32_t database, Key key, uint64_t version):
+    """Returns a key's string value if the key has not changed since `version`, even if it has expired; else None."""
     cdef Query query = Query(database, True, key, version)
     return read(view, find_unchanged, &query, None)
 
@@ -400,4 +397,5 @@ cdef View local_view(Store* store, Journal* journal):
 
 
 cdef View view_of(object machine):
+    """The view of a `KeyValueMachine`; a view is returned as it is."""
     return <View?>getattr(machine, "view", machine)

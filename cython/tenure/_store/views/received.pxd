@@ -1,20 +1,18 @@
-"""Tracks which keys a member's received log entries may change (rule 15 in docs/internals/lease-safety.md).
-
-A *grant* lets a follower read without asking the leader. Under a grant, a read of a key needs only those entries applied
-that may change the key. A table has the index of the last such entry, by the key's hash. Several keys share a slot, so a
-read may ask the leader needlessly. The loop's thread writes; any thread reads, also in an attached process.
-
-A `Cover` has the applied and the received index at the moment when a reader checked its lease or grant (_core/fence.hpp).
-The *barrier* is the index of the last entry that must be assumed to change every key. The *group's time* is the clock
-that all members share. A reader *pins* a state to keep it from being freed.
-"""
+# Tracks which keys a member's received log entries may change (rule 15 in docs/internals/lease-safety.md).
+#
+# A *grant* lets a follower read without asking the leader. Under a grant, a read of a key needs only those entries applied
+# that may change the key. A table has the index of the last such entry, by the key's hash. Several keys share a slot, so a
+# read may ask the leader needlessly. The loop's thread writes; any thread reads, also in an attached process.
+#
+# A `Cover` has the applied and the received index at the moment when a reader checked its lease or grant (_core/fence.hpp).
+# The *barrier* is the index of the last entry that must be assumed to change every key. The *group's time* is the clock
+# that all members share. A reader *pins* a state to keep it from being freed.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic, memory_order_relaxed
 
-from tenure._core.fence cimport Cover, is_whole
-from tenure._store.tree.node cimport Key
-from tenure._store.tree.versions cimport TOUCHED_SLOTS, Shared
+from tenure._core.compiled cimport Cover, is_whole
+from tenure._store.tree.compiled cimport TOUCHED_SLOTS, Key, Shared
 
 
 cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:

@@ -6,12 +6,12 @@ index of the last entry that must be assumed to change every key. `received.pxd`
 
 from libcpp.atomic cimport memory_order_release
 
-from tenure._store.state.changes cimport (
+from tenure._store.state.compiled cimport (
     EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_END, EFFECT_FIELD_END, EFFECT_LOSE,
-    EFFECT_LOSE_RANGE, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_TIME, Change, take_change,
+    EFFECT_LOSE_RANGE, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING, EFFECT_TIME, ENTRY_FORMAT, ENTRY_TELLS,
+    Change, take_change,
 )
-from tenure._store.state.effects cimport ENTRY_FORMAT, ENTRY_TELLS
-from tenure._store.tree.codec cimport Reader
+from tenure._store.tree.compiled cimport Reader
 
 
 cdef inline void raise_to(atomic[int64_t]* word, uint64_t number) noexcept nogil:

@@ -1,14 +1,12 @@
-"""A watcher's position in the journal; see `watching.pyx`. One thread at a time.
-
-The *journal* is the ring of recently applied log entries (journal.pxd). A watcher's *cursor* is (version, number): the
-version of an atomic write, and the number of one change within that write.
-"""
+# A watcher's position in the journal; see `watching.pyx`. One thread at a time.
+#
+# The *journal* is the ring of recently applied log entries (journal.pxd). A watcher's *cursor* is (version, number): the
+# version of an atomic write, and the number of one change within that write.
 
 from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.tree.node cimport Key
-from tenure._store.views.journal cimport Journal, JournalCode, Record
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     WHOLE = 0xFFFFFFFF          # a value of `Watch.number`: all changes of the atomic write `Watch.version` were seen

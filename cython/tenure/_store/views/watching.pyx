@@ -10,26 +10,18 @@ The *journal* is the ring of recently applied log entries (journal.pxd). A *view
 """
 
 cimport cython
+from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 from libcpp.atomic cimport memory_order_acquire, memory_order_seq_cst
 
-from cpython.bytes cimport PyBytes_FromStringAndSize
-
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._store.state.changes cimport (
+from tenure._core.compiled cimport clock_monotonic_ns
+from tenure._store.state.compiled cimport (
     ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_END, EFFECT_FLUSH, EFFECT_MOVE, EFFECT_SPLICE,
     EFFECT_STRING, EFFECT_SWAP, Change, take_change,
 )
-from tenure._store.tree.codec cimport Reader
-from tenure._store.tree.node cimport Key
-from tenure._store.tree.tree cimport key_compare
-from tenure._store.views.journal cimport (
-    JOURNAL_END, JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, Journal, JournalCode, journal_read, journal_skip,
-)
-from tenure._store.views.journal_summary cimport SUMMARY, summary_touches
+from tenure._store.tree.compiled cimport Key, Reader, key_compare
 from tenure._store.views.prefix_filter cimport filter_count, filter_matches, filter_wake
-from tenure._store.views.reading cimport View, is_ours, key_of, view_check, view_get_unchanged, view_of
 
 
 cdef bint follows(const Watch* w, uint64_t before) noexcept nogil:

@@ -3,7 +3,7 @@
 from libc.stdint cimport uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._redis.connections.state.types cimport Monitors
+from tenure._redis.connections.state.compiled cimport Monitors
 
 
 cdef extern from "tenure/_redis/connections/diagnostics/monitors.hpp" namespace "tenure" nogil:

@@ -1,12 +1,11 @@
-"""MONITOR: shows a client the commands of this member's clients, each line within a tick of the clock.
-
-A client that cannot keep up is closed, as with Redis.
-"""
+# MONITOR: shows a client the commands of this member's clients, each line within a tick of the clock.
+#
+# A client that cannot keep up is closed, as with Redis.
 
 from libc.stdint cimport uint32_t
 
-from tenure._redis.connections.state.types cimport Client, ClientSide
-from tenure._store.tree.node cimport Key
+from tenure._redis.connections.state.compiled cimport Client, ClientSide
+from tenure._store.tree.compiled cimport Key
 
 cdef bint monitor(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil      # False without memory
 cdef void stop_monitoring(ClientSide* s, Client* c) noexcept nogil

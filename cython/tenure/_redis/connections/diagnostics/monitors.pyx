@@ -4,13 +4,12 @@ from libc.stdint cimport uint32_t
 from libc.stdio cimport snprintf
 from libc.string cimport memset, strlen
 
-from tenure._core.clock cimport clock_wall_ms
+from tenure._core.compiled cimport clock_wall_ms
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport emit_raw, emit_simple
-from tenure._redis.call cimport FLAG_ADMIN, Command
+from tenure._net.compiled cimport emit_raw, emit_simple
+from tenure._redis.compiled cimport FLAG_ADMIN, Command, command_of
 from tenure._redis.connections.diagnostics.monitor_lines cimport monitors_join, monitors_leave, monitors_note, monitors_tell
-from tenure._redis.connections.state.types cimport SESSION_AUTH, SESSION_CONFIG, SESSION_HELLO
-from tenure._redis.table cimport command_of
+from tenure._redis.connections.state.compiled cimport SESSION_AUTH, SESSION_CONFIG, SESSION_HELLO
 
 cdef enum:
     UNTAKEN_BYTES = 1 << 20             # a client with this much unread output gets no more lines

@@ -1,7 +1,7 @@
 """The entries of SLOWLOG; see `slowlog.hpp`."""
 
 from tenure._core.vec cimport Vec
-from tenure._redis.connections.state.types cimport SlowCommands
+from tenure._redis.connections.state.compiled cimport SlowCommands
 
 
 cdef extern from "tenure/_redis/connections/diagnostics/slowlog.hpp" namespace "tenure" nogil:

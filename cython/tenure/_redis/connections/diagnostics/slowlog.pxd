@@ -1,9 +1,9 @@
-"""SLOWLOG: the commands that took longest to be answered, whatever they waited for: a disk, an election, a long script."""
+# SLOWLOG: the commands that took longest to be answered, whatever they waited for: a disk, an election, a long script.
 
 from libc.stdint cimport int64_t, uint32_t
 
-from tenure._redis.connections.state.types cimport Client, ClientSide
-from tenure._store.tree.node cimport Key
+from tenure._redis.connections.state.compiled cimport Client, ClientSide
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     SLOW_NS = 10000000          # Redis's default; it is fixed here

@@ -3,13 +3,13 @@
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memset, strlen
 
-from tenure._core.clock cimport clock_wall_ms
+from tenure._core.compiled cimport clock_wall_ms
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_simple, resp_integer
+from tenure._net.compiled cimport emit_array, emit_bulk, emit_integer, emit_simple, resp_integer
 from tenure._redis.connections.diagnostics.slow_commands cimport (
     slow_commands_clear, slow_commands_count, slow_commands_note, slow_commands_tell,
 )
-from tenure._redis.connections.state.wording cimport error, is_word, unknown_subcommand, wrong_arity
+from tenure._redis.connections.state.compiled cimport error, is_word, unknown_subcommand, wrong_arity
 
 cdef enum:
     SHOWN_ARGUMENTS = 32

@@ -3,8 +3,8 @@
 from libc.stdint cimport uint64_t
 from libcpp.atomic cimport atomic
 
-from tenure._redis.call cimport Command
-from tenure._redis.connections.state.types cimport Client, ClientSide, Statistics
+from tenure._redis.compiled cimport Command
+from tenure._redis.connections.state.compiled cimport Client, ClientSide, Statistics
 
 
 cdef extern from "tenure/_redis/connections/diagnostics/statistics.hpp" namespace "tenure" nogil:

@@ -1,4 +1,7 @@
-"""The ACL command. Queries read this member's committed state; changes go through _redis/users/user_changes.pyx."""
+"""The ACL command. Queries read this member's committed state; changes go through _redis/users/user_changes.pyx.
+
+These functions are rows of the table in `operator_commands.pyx`.
+"""
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
@@ -6,20 +9,15 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset, strlen
 
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport emit_array, emit_bulk, emit_map, emit_nil, emit_set, emit_simple, resp_integer
-from tenure._redis.call cimport Command
-from tenure._redis.connections.local.authentication cimport default_needs_password
-from tenure._redis.connections.requests.replies cimport begin_atomic_write
-from tenure._redis.connections.state.wording cimport bulk_text, error, put_text
-from tenure._redis.ownership cimport row_in
-from tenure._redis.table cimport arity_fits, command_at, command_of, commands_count
-from tenure._redis.users.categories cimport CATEGORIES, category_has, category_name, category_of
-from tenure._redis.users.users cimport (
-    ALLOWED, REFUSED_CHANNEL, REFUSED_COMMAND, Refusal, User, line_of, name_in, next_line, next_word, user_may, user_read,
-    user_release, users_in,
+from tenure._net.compiled cimport emit_array, emit_bulk, emit_map, emit_nil, emit_set, emit_simple, resp_integer
+from tenure._redis.compiled cimport Command, arity_fits, command_at, command_of, commands_count, row_in
+from tenure._redis.connections.requests.compiled cimport begin_atomic_write
+from tenure._redis.connections.state.compiled cimport Client, ClientSide, bulk_text, error, put_text
+from tenure._redis.users.compiled cimport (
+    ALLOWED, CATEGORIES, REFUSED_CHANNEL, REFUSED_COMMAND, Refusal, User, category_has, category_name, category_of, line_of,
+    name_in, next_line, next_word, user_may, user_read, user_release, users_in,
 )
-from tenure._store.tree.node cimport Root
-from tenure._store.tree.versions cimport versions_pin, versions_unpin
+from tenure._store.tree.compiled cimport Key, Root, versions_pin, versions_unpin
 
 cdef extern from "<sys/random.h>" nogil:
     ssize_t getrandom(void* into, size_t size, unsigned int flags) noexcept

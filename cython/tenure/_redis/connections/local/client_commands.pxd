@@ -1,17 +1,10 @@
-"""CLIENT: lists and controls a member's clients. Runs on the thread that serves the client.
+# CLIENT: lists and controls a member's clients. Runs on the thread that serves the client.
+#
+# Only its own thread may touch a client, so a request about all clients, a *fan-out*, visits each thread and returns
+# (`OP_IS_FANOUT`).
 
-Only its own thread may touch a client, so a request about all clients, a *fan-out*, visits each thread and returns
-(`OP_IS_FANOUT`).
-"""
+from tenure._redis.connections.state.compiled cimport Client, ClientSide, Op
 
-from libc.stdint cimport uint32_t
-
-from tenure._redis.connections.state.types cimport Client, ClientSide, Op
-from tenure._store.tree.node cimport Key
-
-cdef bint client(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil        # False without memory
-# False: refused, and the reply says so.
-cdef bint set_name(Client* c, const Key* name) noexcept nogil
 # Shuts a client's socket down and closes it. Replies that were already sent may still arrive.
 cdef void end_client(ClientSide* s, Client* c) noexcept nogil
 # Runs a fan-out for the clients of one thread.

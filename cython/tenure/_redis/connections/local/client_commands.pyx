@@ -4,20 +4,20 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memcmp, memcpy, memset, strlen
 
-from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.compiled cimport clock_monotonic_ns
 from tenure._core.posix cimport EPOLLIN, EPOLLOUT
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport emit_bulk, emit_integer, emit_nil, emit_raw, emit_simple, emit_text, resp_integer
+from tenure._net.compiled cimport emit_bulk, emit_integer, emit_nil, emit_raw, emit_simple, emit_text, resp_integer
 from tenure._net.socket cimport SHUT_RDWR, shutdown
-from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
-from tenure._redis.connections.pushes.tracking cimport choose_caching, track, tracking_info
-from tenure._redis.connections.requests.pauses cimport pause, unpause
-from tenure._redis.connections.requests.replies cimport op_abandon, op_fanout, op_new
-from tenure._redis.connections.state.types cimport (
+from tenure._redis.commands.compiled cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
+from tenure._redis.connections.pushes.compiled cimport choose_caching, track, tracking_info
+from tenure._redis.connections.requests.compiled cimport op_abandon, op_fanout, op_new, pause, unpause
+from tenure._redis.connections.state.compiled cimport (
     FANOUT_KILL, FANOUT_LIST, FANOUT_UNBLOCK, HEARS_ALL, HEARS_BUT_NEXT, HEARS_NOTHING, NAME_BYTES, OP_IS_FANOUT,
-    TRACKING_BCAST, TRACKING_BROKEN, UNBLOCK_ERROR, UNBLOCK_TIMEOUT,
+    TRACKING_BCAST, TRACKING_BROKEN, UNBLOCK_ERROR, UNBLOCK_TIMEOUT, error, is_word, put_decimal, put_text,
+    unknown_subcommand, wrong_arity,
 )
-from tenure._redis.connections.state.wording cimport error, is_word, put_decimal, put_text, unknown_subcommand, wrong_arity
+from tenure._store.tree.compiled cimport Key
 
 
 cdef bint name_allowed(const Key* name) noexcept nogil:
@@ -355,6 +355,7 @@ cdef bint is_on_or_off(const Key* word) noexcept nogil:
 
 
 cdef bint client(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+    """False without memory."""
     cdef Vec[char]* out = &c.output
     cdef const Key* what = &arguments[1]
     cdef uint32_t least = 2, most = 2

@@ -1,20 +1,22 @@
-"""Builds the replies of COMMAND from the command table. Subcommands are nested in their command's row, as in Redis."""
+"""Builds the replies of COMMAND from the command table. Subcommands are nested in their command's row, as in Redis.
+
+COMMAND and its subcommands describe that table to clients.
+"""
 
 from libc.stdint cimport int32_t, uint32_t
 from libc.string cimport strlen, strncmp
 
-from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple
-from tenure._redis.call cimport (
-    FLAG_ADMIN, FLAG_WHILE_PAUSED, FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MOVABLE_KEYS, FLAG_NO_MULTI,
-    FLAG_NO_SCRIPT, FLAG_PUBSUB, FLAG_READ, FLAG_WRITE, GROUPS, Command,
+from tenure._core.vec cimport Vec
+from tenure._net.compiled cimport emit_array, emit_bulk, emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple
+from tenure._redis.compiled cimport (
+    FLAG_ADMIN, FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MOVABLE_KEYS, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_PUBSUB,
+    FLAG_READ, FLAG_WHILE_PAUSED, FLAG_WRITE, GROUPS, Command, KeyPositions, arity_fits, command_at, command_of,
+    commands_count, keys_of, pattern_fits, row_in,
 )
-from tenure._redis.connections.local.routing_tips cimport RoutingTips, tips_at, tips_of
-from tenure._redis.connections.state.wording cimport bulk_text, error, is_word, text_key, unknown_subcommand, wrong_arity
-from tenure._redis.key_arguments cimport KeyPositions, keys_of
-from tenure._redis.ownership cimport row_in
-from tenure._redis.patterns cimport pattern_fits
-from tenure._redis.table cimport arity_fits, command_at, command_of, commands_count
-from tenure._redis.users.categories cimport CATEGORIES, category_has, category_name, category_of
+from tenure._redis.connections.state.compiled cimport bulk_text, error, is_word, text_key, unknown_subcommand, wrong_arity
+from tenure._redis.users.compiled cimport CATEGORIES, category_has, category_name, category_of
+from tenure._store.state.compiled cimport Share
+from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     FLAGS = 11
@@ -251,6 +253,7 @@ cdef bint put_keys(Vec[char]* out, const Key* arguments, uint32_t count) noexcep
 
 cdef bint command_about_commands(
         Vec[char]* out, int32_t protocol, Share share, const Key* arguments, uint32_t count) noexcept nogil:
+    """Appends the reply. False without memory."""
     cdef const Command* found
     cdef uint32_t i, known = 0
     cdef bint enough, documents

@@ -1,18 +1,18 @@
 """CONFIG GET, CONFIG SET and their relatives."""
 
-from libc.stdint cimport int32_t
+from libc.stdint cimport int32_t, int64_t, uint32_t
 from libc.string cimport memcpy
 
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport emit_bulk, emit_map, emit_simple, resp_format, resp_integer
-from tenure._redis.connections.local.info cimport ShownMemory, read_memory_settings, reset_statistics
-from tenure._redis.connections.requests.replies cimport begin_atomic_write
-from tenure._redis.connections.state.wording cimport bulk_text, error, is_word, text_key, unknown_subcommand, wrong_arity
-from tenure._redis.patterns cimport pattern_fits
-from tenure._redis.scripting.script_runs cimport busy_after_ms
-from tenure._store.state.keyspace_events cimport event_flags_letters
-from tenure._store.tree.node cimport Root
-from tenure._store.tree.versions cimport versions_pin, versions_unpin
+from tenure._net.compiled cimport emit_bulk, emit_map, emit_simple, resp_format, resp_integer
+from tenure._redis.compiled cimport pattern_fits
+from tenure._redis.connections.requests.compiled cimport begin_atomic_write
+from tenure._redis.connections.state.compiled cimport (
+    Client, ClientSide, Front, bulk_text, error, is_word, text_key, unknown_subcommand, wrong_arity,
+)
+from tenure._redis.scripting.compiled cimport busy_after_ms
+from tenure._store.state.compiled cimport event_flags_letters
+from tenure._store.tree.compiled cimport Key, Root, versions_pin, versions_unpin
 
 cdef enum:
     FIXED_SETTINGS = 12
@@ -100,6 +100,9 @@ cdef bint may_set(const Front* f, const Key* arguments, uint32_t count) noexcept
 
 
 cdef uint32_t group_setting_words(const Front* f, const Key* arguments, uint32_t count, Key* words) noexcept nogil:
+    """If a CONFIG request is a valid SET of settings that the group stores, fills `words` with the command for the
+    leader. Returns the number of words, or 0 for any other request.
+    """
     cdef uint32_t used = 1, i, last
     cdef int setting
     if not is_word(&arguments[1], b"set") or count % 2 or not may_set(f, arguments, count):
@@ -143,6 +146,7 @@ cdef void read_letters(const Front* f, char* into, size_t size) noexcept nogil:
 
 
 cdef bint config(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+    """False without memory."""
     cdef const Front* f = s.front
     cdef char letters[64]
     cdef ShownMemory memory

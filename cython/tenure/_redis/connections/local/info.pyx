@@ -7,35 +7,32 @@ from libcpp.atomic cimport memory_order_relaxed
 from posix.resource cimport RUSAGE_CHILDREN, RUSAGE_SELF, getrusage, rusage
 from posix.time cimport timeval
 
-from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._core.lease cimport lease_expiry_ns
+from tenure._core.compiled cimport clock_monotonic_ns, clock_now_ns, lease_expiry_ns
 from tenure._core.posix cimport getpid
 from tenure._core.vec cimport Vec
-from tenure._host.group.member cimport MemberGauges
-from tenure._host.state.gauges cimport gauge_get
-from tenure._net.resp cimport emit_text
+from tenure._host.state.gauges cimport MemberGauges, gauge_get
+from tenure._net.compiled cimport emit_text
 from tenure._raft.types cimport LEADER
-from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
+from tenure._redis.commands.compiled cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
+from tenure._redis.compiled cimport command_at, commands_count
 from tenure._redis.connections.diagnostics.statistics cimport (
     COMMAND_COUNTS, COUNT_CALLS, COUNT_FAILED, COUNT_NS, COUNT_REJECTED, statistics_each_error, statistics_free,
     statistics_new, statistics_reset, statistics_sum, statistics_sum_errors,
 )
-from tenure._redis.connections.local.operator_commands cimport resident_bytes
 from tenure._redis.connections.pushes.subscribers cimport counted_member, subscribers_each, subscribers_trackers
-from tenure._redis.connections.routing.sentinel cimport role_of
-from tenure._redis.connections.state.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_leader, addresses_of
-from tenure._redis.connections.state.types cimport (
-    OBSTACLE_BYTES, Front, FrontCounts, FrontOrders, Statistics, front_counts_add, front_counts_note, front_counts_since,
+from tenure._redis.connections.routing.compiled cimport role_of
+from tenure._redis.connections.state.compiled cimport (
+    OBSTACLE_BYTES, AddressTable, Client, ClientSide, Front, FrontCounts, FrontOrders, MemberAddress, Statistics,
+    addresses_in, addresses_leader, addresses_of, front_counts_add, front_counts_note, front_counts_since, is_word,
+    put_decimal, put_field, put_text,
 )
-from tenure._redis.connections.state.wording cimport is_word, put_field, put_decimal, put_text
-from tenure._redis.table cimport command_at, commands_count
-from tenure._store.state.memory_settings cimport (
+from tenure._store.compiled cimport bytes_in_use
+from tenure._store.state.compiled cimport (
     SETTING_LIMIT, SETTING_POLICY, MemorySettings, listed_databases, memory_settings_in, policy_name,
 )
-from tenure._store.tree.node cimport OWN_DATABASE, Root, field_ends_of
-from tenure._store.tree.tree cimport tree_count, tree_rank
-from tenure._store.tree.versions cimport Versions, versions_pin, versions_unpin
-from tenure._store.usage cimport bytes_in_use
+from tenure._store.tree.compiled cimport (
+    OWN_DATABASE, Key, Root, Versions, field_ends_of, tree_count, tree_rank, versions_pin, versions_unpin,
+)
 
 cdef enum:
     SAMPLE_NS = 100000000       # the shortest time over which a rate is measured
@@ -153,6 +150,7 @@ cdef void add_up(const Front* f, FrontCounts* counts) noexcept nogil:
 
 
 cdef void reset_statistics(const Front* f) noexcept nogil:
+    """CONFIG RESETSTAT."""
     cdef FrontCounts counts
     cdef uint32_t i
     add_up(f, &counts)
@@ -361,6 +359,7 @@ cdef bint put_obstacle(Vec[char]* text, const Front* f) noexcept nogil:
 
 
 cdef const char* redis_mode(const Front* f) noexcept nogil:
+    """The mode that INFO and HELLO report."""
     return <const char*>b"cluster" if f.store.share.count else <const char*>b"standalone"
 
 
@@ -424,6 +423,7 @@ cdef bint put_info(ClientSide* s, Vec[char]* text, const Key* arguments, uint32_
 
 
 cdef bint info(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+    """False without memory."""
     cdef Vec[char] text
     cdef bint enough
     memset(&text, 0, sizeof(text))

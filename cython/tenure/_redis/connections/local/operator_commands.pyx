@@ -1,31 +1,28 @@
-"""The table of administrative commands. Each row of `OPERATIONS` has a fixed answer, a refusal, or a function."""
+"""The table of administrative commands. Each row of `OPERATIONS` has a fixed answer, a refusal, or a function.
+
+These are the administrative commands other than INFO and CLIENT.
+"""
 
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memset, strcmp, strlen
 
-from tenure._core.clock cimport clock_wall_ms
+from tenure._core.compiled cimport clock_wall_ms
 from tenure._core.posix cimport close
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport emit_array, emit_integer, emit_map, emit_raw, resp_integer
-from tenure._redis.call cimport (
+from tenure._net.compiled cimport emit_array, emit_integer, emit_map, emit_raw, resp_integer
+from tenure._redis.compiled cimport (
     FLAG_ADMIN, FLAG_DANGEROUS, FLAG_NO_MULTI, FLAG_NO_SCRIPT, GROUP_CLUSTER, GROUP_CONNECTION, GROUP_GENERIC, GROUP_SERVER,
-    CommandGroup,
+    Command, CommandGroup, declare, declare_session,
 )
-from tenure._redis.connections.diagnostics.monitors cimport monitor
-from tenure._redis.connections.diagnostics.slowlog cimport slowlog
-from tenure._redis.connections.local.acl cimport (
-    acl_cat, acl_deluser, acl_dryrun, acl_genpass, acl_getuser, acl_list, acl_setuser, acl_users, acl_whoami,
-)
-from tenure._redis.connections.state.addresses cimport addresses_in
-from tenure._redis.connections.state.types cimport SESSION_OPERATION
-from tenure._redis.connections.state.wording cimport bulk_text, error
-from tenure._redis.table cimport declare, declare_session
-from tenure._store.usage cimport bytes_in_use
+from tenure._redis.connections.diagnostics.compiled cimport monitor, slowlog
+from tenure._redis.connections.state.compiled cimport SESSION_OPERATION, Client, ClientSide, addresses_in, bulk_text, error
+from tenure._store.compiled cimport bytes_in_use
+from tenure._store.tree.compiled cimport Key
 
 cdef extern from "<fcntl.h>" nogil:
     const int O_RDONLY
     const int O_CLOEXEC
-    int open(const char* path, int flags) noexcept
+    int open_path "open"(const char* path, int flags) noexcept
 
 cdef extern from "<unistd.h>" nogil:
     const int _SC_PAGESIZE
@@ -44,6 +41,7 @@ memset(&rows, 0, sizeof(rows))
 
 
 cdef bint operate(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    """Runs a command that was declared as SESSION_OPERATION. False without memory."""
     cdef const Row* row
     cdef size_t i
     for i in range(rows.size):
@@ -104,7 +102,7 @@ cdef bint memory_malloc(ClientSide* s, Client* c, const Key* arguments, uint32_t
 cdef int64_t resident_bytes() noexcept nogil:
     """Read the resident memory of this process from /proc. Returns 0 if that fails."""
     cdef char text[128]
-    cdef int fd = open(b"/proc/self/statm", O_RDONLY | O_CLOEXEC)
+    cdef int fd = open_path(b"/proc/self/statm", O_RDONLY | O_CLOEXEC)
     cdef ssize_t size, i = 0
     cdef int64_t pages = 0
     if fd < 0:

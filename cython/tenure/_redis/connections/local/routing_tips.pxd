@@ -1,14 +1,9 @@
-"""The tips of COMMAND that tell cluster clients where to send a command, and how to merge the replies. Any thread."""
+# The tips of COMMAND that tell cluster clients where to send a command, and how to merge the replies. Any thread.
 
-from libc.stdint cimport int32_t, uint32_t
+from libc.stdint cimport int32_t
 
 cdef struct RoutingTips:
     const char* name            # of the command, as in the table
     const char* request
     const char* response        # null: the client's default
     int32_t arity               # nonzero only for a subcommand that its container runs, and that has no row in the table
-
-# The tips at this index, counted from 0; null past the end.
-cdef const RoutingTips* tips_at(uint32_t number) noexcept nogil
-# Null if the command goes to the owner of its keys, or to any node.
-cdef const RoutingTips* tips_of(const char* name) noexcept nogil

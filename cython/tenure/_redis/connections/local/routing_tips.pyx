@@ -1,5 +1,6 @@
 """The request and response policies of Redis 7.4."""
 
+from libc.stdint cimport uint32_t
 from libc.string cimport strcmp
 
 cdef enum:
@@ -11,10 +12,12 @@ cdef list texts = []            # owns the bytes that the table points to
 
 
 cdef const RoutingTips* tips_at(uint32_t number) noexcept nogil:
+    """The tips at this index, counted from 0; null past the end."""
     return &table[number] if number < count else NULL
 
 
 cdef const RoutingTips* tips_of(const char* name) noexcept nogil:
+    """Null if the command goes to the owner of its keys, or to any node."""
     cdef uint32_t i
     for i in range(count):
         if strcmp(table[i].name, name) == 0:
@@ -57,6 +60,7 @@ declare_tips("all_shards", "special", "info randomkey function|stats memory|doct
 declare_tips("all_nodes", "", "slowlog|get:-2")
 declare_tips("all_nodes", "agg_sum", "latency|reset slowlog|len:2")
 declare_tips("all_nodes", "all_succeeded", "script|flush script|load acl|deluser acl|save acl|setuser slowlog|reset:2")
-declare_tips("all_nodes", "all_succeeded", "config|set:-4 config|resetstat:2 config|rewrite:2 client|setinfo:4 client|setname:3")
+declare_tips(
+    "all_nodes", "all_succeeded", "config|set:-4 config|resetstat:2 config|rewrite:2 client|setinfo:4 client|setname:3")
 declare_tips("all_nodes", "special", "latency|doctor latency|graph latency|histogram latency|history latency|latest")
 declare_tips("special", "special", "scan")

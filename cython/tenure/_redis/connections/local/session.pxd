@@ -1,10 +1,10 @@
-"""Commands about the connection or this member: answered at once, never fenced. Runs on the client's thread."""
+# Commands about the connection or this member: answered at once, never fenced. Runs on the client's thread.
 
 from libc.stdint cimport uint32_t
 
-from tenure._redis.call cimport Command
-from tenure._redis.connections.state.types cimport Client, ClientSide
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport Command
+from tenure._redis.connections.state.compiled cimport Client, ClientSide
+from tenure._store.tree.compiled cimport Key
 
 # Appends the reply to the client's output; may set `closing`. False without memory.
 cdef bint session_execute(

@@ -8,36 +8,23 @@ from libc.stdint cimport int32_t, int64_t, uint32_t
 from libc.stdio cimport snprintf
 
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_map, emit_raw, emit_simple, resp_integer
-from tenure._redis.call cimport (
+from tenure._net.compiled cimport emit_array, emit_bulk, emit_integer, emit_map, emit_raw, emit_simple, resp_integer
+from tenure._redis.commands.compiled cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
+from tenure._redis.compiled cimport (
     FLAG_ADMIN, FLAG_DANGEROUS, FLAG_FAST, FLAG_NO_SCRIPT, FLAG_PUBSUB, GROUP_CLUSTER, GROUP_CONNECTION, GROUP_PUBSUB,
-    GROUP_SERVER, GROUP_TRANSACTIONS,
+    GROUP_SERVER, GROUP_TRANSACTIONS, declare_session,
 )
-from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
-from tenure._redis.connections.diagnostics.monitors cimport stop_monitoring
-from tenure._redis.connections.local.authentication cimport (
-    default_needs_password, greet, recognise, sign_in_again, users_are_current,
-)
-from tenure._redis.connections.local.client_commands cimport client, set_name
-from tenure._redis.connections.local.command_docs cimport command_about_commands
-from tenure._redis.connections.local.config_commands cimport config
-from tenure._redis.connections.local.info cimport info, redis_mode, server_version
-from tenure._redis.connections.local.operator_commands cimport operate
-from tenure._redis.connections.local.sign_ins cimport refuse_sign_in
-from tenure._redis.connections.pushes.subscriptions cimport pubsub, subscribe, unsubscribe, unsubscribe_all
-from tenure._redis.connections.pushes.tracking cimport stop_tracking
-from tenure._redis.connections.routing.cluster cimport cluster, confirm_group, put_store_fields
-from tenure._redis.connections.routing.sentinel cimport role, role_of, sentinel
-from tenure._redis.connections.state.types cimport (
+from tenure._redis.connections.diagnostics.compiled cimport stop_monitoring
+from tenure._redis.connections.pushes.compiled cimport pubsub, stop_tracking, subscribe, unsubscribe, unsubscribe_all
+from tenure._redis.connections.routing.compiled cimport cluster, confirm_group, put_store_fields, role, role_of, sentinel
+from tenure._redis.connections.state.compiled cimport (
     FENCE_FAILED, HEARS_ALL, SESSION_AUTH, SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_DISCARD, SESSION_ECHO,
     SESSION_EXEC, SESSION_HELLO, SESSION_INFO, SESSION_MULTI, SESSION_OPERATION, SESSION_PING, SESSION_PSUBSCRIBE,
     SESSION_PUBSUB, SESSION_PUNSUBSCRIBE, SESSION_QUIT, SESSION_RESET, SESSION_ROLE, SESSION_SELECT, SESSION_SENTINEL,
     SESSION_SSUBSCRIBE, SESSION_SUBSCRIBE, SESSION_SUNSUBSCRIBE, SESSION_UNSUBSCRIBE, SESSION_UNWATCH, SESSION_WATCH,
-    forget_parts, forget_watched,
+    bulk_text, error, forget_parts, forget_watched, is_word, text_key, wrong_arity,
 )
-from tenure._redis.connections.state.wording cimport bulk_text, error, is_word, text_key, wrong_arity
-from tenure._redis.table cimport declare_session
-from tenure._store.tree.node cimport OWN_DATABASE
+from tenure._store.tree.compiled cimport OWN_DATABASE
 
 cdef const char* WRONG_PASSWORD = b"WRONGPASS invalid username-password pair or user is disabled."
 

@@ -1,13 +1,12 @@
-"""MULTI, EXEC, DISCARD, WATCH and UNWATCH: queues a client's commands and sends them to the leader as one request.
-
-Runs on the thread that serves the client.
-"""
+# MULTI, EXEC, DISCARD, WATCH and UNWATCH: queues a client's commands and sends them to the leader as one request.
+#
+# Runs on the thread that serves the client.
 
 from libc.stdint cimport uint32_t
 
-from tenure._redis.call cimport Command
-from tenure._redis.connections.state.types cimport Client, ClientSide
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport Command
+from tenure._redis.connections.state.compiled cimport Client, ClientSide
+from tenure._store.tree.compiled cimport Key
 
 # Whether a request is kept until EXEC instead of being executed.
 cdef bint is_collecting(const Client* c, const Command* command) noexcept nogil

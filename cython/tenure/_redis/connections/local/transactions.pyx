@@ -12,28 +12,26 @@ from libc.string cimport memset, strcmp
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.vec cimport Vec
-from tenure._host.group.member cimport OUTCOME_OK
-from tenure._net.resp cimport emit_array, emit_raw, emit_simple, resp_integer
-from tenure._redis.call cimport FLAG_NO_MULTI, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION
+from tenure._host.state.compiled cimport OUTCOME_OK
+from tenure._net.compiled cimport emit_array, emit_raw, emit_simple, resp_integer
+from tenure._redis.commands.compiled cimport put_command_part, put_reply_part, transaction_new, watch_new
+from tenure._redis.compiled cimport FLAG_NO_MULTI, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, row_in
 from tenure._redis.connections.diagnostics.statistics cimport COUNT_CALLS, COUNT_FAILED, count_command, count_error
-from tenure._redis.connections.local.config_commands cimport MAX_SETTING_WORDS, group_setting_words
-from tenure._redis.connections.local.session cimport session_execute
-from tenure._redis.connections.pushes.subscriptions cimport record_missed, replay_missed
-from tenure._redis.connections.pushes.tracking cimport invalidate_cache, marked_request, may_cache, track_leader_read
-from tenure._redis.connections.requests.reading cimport value_bytes_of
-from tenure._redis.connections.requests.replies cimport append_reply, op_new, op_write, reply_in_turn
-from tenure._redis.connections.requests.rights cimport is_forbidden, put_part_of
-from tenure._redis.connections.state.types cimport (
+from tenure._redis.connections.pushes.compiled cimport (
+    invalidate_cache, marked_request, may_cache, record_missed, replay_missed, track_leader_read,
+)
+from tenure._redis.connections.requests.compiled cimport (
+    append_reply, is_forbidden, op_new, op_write, put_part_of, reply_in_turn, value_bytes_of,
+)
+from tenure._redis.connections.state.compiled cimport (
     OP_IS_WRITE, SESSION_AUTH, SESSION_CLIENT, SESSION_CONFIG, SESSION_DISCARD, SESSION_EXEC, SESSION_HELLO, SESSION_MULTI,
     SESSION_QUIT, SESSION_RESET, SESSION_SELECT, SESSION_UNWATCH, SESSION_WATCH, TRACKING_CACHING, TRACKING_NOLOOP, Op,
-    Transaction, forget_parts, forget_watched,
+    Transaction, error, forget_parts, forget_watched, is_word, line_end, reply_end,
 )
-from tenure._redis.connections.state.wording cimport error, is_word, line_end, reply_end
-from tenure._redis.ownership cimport row_in
-from tenure._redis.request cimport put_command_part, put_reply_part, transaction_new, watch_new
-from tenure._redis.users.users cimport REFUSAL_BYTES
-from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes, take_number
-from tenure._store.tree.node cimport OWN_DATABASE
+from tenure._redis.users.compiled cimport REFUSAL_BYTES
+from tenure._store.tree.compiled cimport (
+    NUMBER_BYTES, OWN_DATABASE, Reader, put_bytes, put_number, reader_of, take_bytes, take_number,
+)
 
 cdef enum:
     MAX_PARTS_BYTES = 64 << 20

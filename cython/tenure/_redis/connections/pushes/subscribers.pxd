@@ -4,7 +4,7 @@ from libc.stdint cimport int32_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
 from tenure._core.vec cimport Vec
-from tenure._redis.connections.state.types cimport Front, Listeners, Subscribers
+from tenure._redis.connections.state.compiled cimport Front, Listeners, Subscribers
 
 
 cdef extern from "tenure/_redis/connections/pushes/subscribers.hpp" namespace "tenure" nogil:

@@ -1,18 +1,15 @@
-"""Publish and subscribe: the subscriptions on this member and the others, and the delivery of messages.
+# Publish and subscribe: the subscriptions on this member and the others, and the delivery of messages.
+#
+#     a logged message -> applied by every member -> `news` of that pass -> each thread's listeners -> their clients' output
+#
+# Each member reports its subscriber counts to the others, so that PUBLISH and PUBSUB count all subscribers. An unreachable
+# member keeps its last reported counts. The only Sentinel event here, `+switch-master`, does not go through the log: each
+# member sends it to its own clients.
 
-    a message, in the log -> applied by every member -> `news` of that pass -> each thread's listeners -> their clients' output
+from libc.stdint cimport uint32_t, uint64_t
 
-Each member reports its subscriber counts to the others, so that PUBLISH and PUBSUB count all subscribers. An unreachable
-member keeps its last reported counts. The only Sentinel event here, `+switch-master`, does not go through the log: each
-member sends it to its own clients.
-"""
-
-from libc.stdint cimport int32_t, uint32_t, uint64_t
-
-from tenure._core.vec cimport Vec
-from tenure._redis.connections.state.addresses cimport MemberAddress
-from tenure._redis.connections.state.types cimport Client, ClientSide, Front, Listeners, Subscribers
-from tenure._store.tree.node cimport Key
+from tenure._redis.connections.state.compiled cimport Client, ClientSide, Front, MemberAddress
+from tenure._store.tree.compiled cimport Key
 
 # ---- the thread of the client's side. False without memory.
 

@@ -1,27 +1,24 @@
-"""Client-side caching (CLIENT TRACKING): a client that caches what it has read gets an invalidation when that changes.
+# Client-side caching (CLIENT TRACKING): a client that caches what it has read gets an invalidation when that changes.
+#
+# A key is registered before it is read. The member reports keys as it applies their changes, and forgets a reported key until
+# it is read again. With BCAST nothing is registered, and every key with one of the client's prefixes is reported.
+#
+# Some reads are evaluated by the leader: those in a transaction, or behind a write of the same connection. A later change can
+# be applied here before their reply arrives, and the client would cache an outdated reply for ever. So invalidations wait
+# behind the newest such read (`Tracking.last_read`).
+#
+# NOLOOP needs to know which client made a change in the log. So the request of a NOLOOP client is sent as a transaction between
+# two *author marks*, which are messages to a reserved shard channel. Members of every release can evaluate and apply these.
+#
+# Everything runs on the thread of the client's side, except `take_author_mark`. A client that cannot be told of a change is
+# closed, which makes it drop its cache.
 
-A key is registered before it is read. The member reports keys as it applies their changes, and forgets a reported key until it
-is read again. With BCAST nothing is registered, and every key with one of the client's prefixes is reported.
-
-Some reads are evaluated by the leader: those in a transaction, or behind a write of the same connection. A later change can be
-applied here before their reply arrives, and the client would cache an outdated reply for ever. So invalidations wait behind the
-newest such read (`Tracking.last_read`).
-
-NOLOOP needs to know which client made a change in the log. So the request of a NOLOOP client is sent as a transaction between
-two *author marks*, which are messages to a reserved shard channel. Members of every release can evaluate and apply these.
-
-Everything runs on the thread of the client's side, except `take_author_mark`. A client that cannot be told of a change is
-closed, which makes it drop its cache.
-"""
-
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport uint32_t
 
 from tenure._core.blob cimport Blob
-from tenure._redis.call cimport FLAG_MAY_READ, FLAG_READ, Command
-from tenure._redis.connections.state.types cimport (
-    TRACKING_CACHING, TRACKING_OPTIN, Client, ClientSide, Front, Op, Transaction,
-)
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport FLAG_MAY_READ, FLAG_READ, Command
+from tenure._redis.connections.state.compiled cimport TRACKING_CACHING, TRACKING_OPTIN, Client, ClientSide, Op, Transaction
+from tenure._store.tree.compiled cimport Key
 
 # ---- commands. False without memory.
 
@@ -47,11 +44,7 @@ cdef void release_invalidations(ClientSide* s, Client* c, Op* op) noexcept nogil
 
 # ---- changes
 
-# `author`: the id of the client that changed the key, or 0. `send_broadcasts` follows the last key of a pass.
-cdef void invalidate_key(ClientSide* s, Key key, uint64_t author) noexcept nogil
-cdef void send_broadcasts(ClientSide* s) noexcept nogil
 cdef void invalidate_cache(ClientSide* s, Client* c) noexcept nogil
-cdef void invalidate_all_caches(ClientSide* s) noexcept nogil
 # Once a pass: delivers what other threads have redirected to this side's clients, and limits the registered keys.
 cdef void tracking_flush(ClientSide* s) noexcept nogil
 
@@ -59,6 +52,3 @@ cdef void tracking_flush(ClientSide* s) noexcept nogil
 
 # The request for a transaction, with a mark as its first and its last part. Null without memory.
 cdef Blob* marked_request(const ClientSide* s, const Client* c, const Transaction* t) noexcept nogil
-# The loop calls this for each applied message to a shard channel. Returns True for an author mark, which no subscriber
-# receives.
-cdef bint take_author_mark(Front* f, Key channel, Key text) noexcept nogil

@@ -1,20 +1,16 @@
-"""The op side of the Redis front end: tracks commands that wait for the log or a quorum. Loop thread, unless noted."""
+# The op side of the Redis front end: tracks commands that wait for the log or a quorum. Loop thread, unless noted.
 
-from libc.stdint cimport int64_t, uint32_t
+from libc.stdint cimport int64_t
 
-from tenure._redis.call cimport Command
-from tenure._redis.connections.state.types cimport Front, Op
+from tenure._redis.compiled cimport Command
+from tenure._redis.connections.state.compiled cimport Front, Op
 
 # Takes over an op from its client side. The op is handed back exactly once, with its outcome, either at once or later.
 cdef void op_begin(Front* f, Op* op) noexcept nogil
-# Sends the op back to its thread, at the end of the pass.
-cdef void to_thread(Front* f, uint32_t number, Op* op) noexcept nogil
 
 # Call this on the op's own thread when the op is back. Marks its client as having output, or frees the op if the client is
 # gone.
 cdef void op_answered(Op* op) noexcept nogil
-# Releases one reference. `at_home`: called on the op's own thread.
-cdef void op_release(Op* op, bint at_home) noexcept nogil
 
 # Call this after a pass has served the clients. Cancels abandoned ops, and requests a ReadIndex for the pass's reads.
 cdef void ops_submit(Front* f) noexcept nogil

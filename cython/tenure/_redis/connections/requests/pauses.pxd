@@ -1,10 +1,10 @@
-"""CLIENT PAUSE: holds all commands of this member's clients, or only their writes, until a deadline."""
+# CLIENT PAUSE: holds all commands of this member's clients, or only their writes, until a deadline.
 
 from libc.stdint cimport uint32_t
 
-from tenure._redis.call cimport Command
-from tenure._redis.connections.state.types cimport Client, ClientSide
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport Command
+from tenure._redis.connections.state.compiled cimport Client, ClientSide
+from tenure._store.tree.compiled cimport Key
 
 cdef bint pause(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil      # False without memory
 cdef bint unpause(ClientSide* s, Client* c) noexcept nogil                                          # the same

@@ -3,13 +3,12 @@
 from libc.stdint cimport int64_t, uint32_t
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._net.resp cimport emit_simple, resp_integer
-from tenure._redis.call cimport FLAG_READ
-from tenure._redis.connections.state.types cimport (
-    SESSION_AUTH, SESSION_CLIENT, SESSION_EXEC, SESSION_HELLO, SESSION_QUEUE, SESSION_QUIT,
+from tenure._core.compiled cimport clock_monotonic_ns
+from tenure._net.compiled cimport emit_simple, resp_integer
+from tenure._redis.compiled cimport FLAG_READ
+from tenure._redis.connections.state.compiled cimport (
+    SESSION_AUTH, SESSION_CLIENT, SESSION_EXEC, SESSION_HELLO, SESSION_QUEUE, SESSION_QUIT, error, is_word, wrong_arity,
 )
-from tenure._redis.connections.state.wording cimport error, is_word, wrong_arity
 
 cdef enum:
     MAX_PAUSE_MS = 1000000000          # eleven days

@@ -7,14 +7,15 @@ from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.vec cimport Vec
 from tenure._raft.types cimport ERR_MEMORY
-from tenure._redis.call cimport Call, reply_array_around, reply_error, reply_integer
-from tenure._redis.commands.own_clients cimport PAGE_BYTES, reply_change
-from tenure._redis.connections.state.types cimport OP_REFUSED, chain_add, count_abandoned
-from tenure._store.machine cimport journal_of
-from tenure._store.tree.node cimport Key
-from tenure._store.tree.tree cimport key_compare
-from tenure._store.views.journal cimport JOURNAL_END, JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JOURNAL_WORDS, JournalCode
-from tenure._store.views.watching cimport WHOLE, KeyChange, Watch, watch_next, watch_release
+from tenure._redis.commands.compiled cimport PAGE_BYTES, reply_change
+from tenure._redis.compiled cimport Call, reply_array_around, reply_error, reply_integer
+from tenure._redis.connections.state.compiled cimport OP_REFUSED, Front, Op, OpChain, chain_add, count_abandoned
+from tenure._store.compiled cimport journal_of
+from tenure._store.tree.compiled cimport Key, key_compare
+from tenure._store.views.compiled cimport (
+    JOURNAL_END, JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JOURNAL_WORDS, WHOLE, JournalCode, KeyChange, Watch,
+    watch_next, watch_release,
+)
 
 cdef enum:
     MAX_TABLE = 1 << 17         # prefixes of all clients
@@ -294,6 +295,7 @@ cdef JournalCode gather(Front* f, Op* op) noexcept nogil:
 
 
 cdef bint poll_park(Front* f, Op* op) noexcept nogil:
+    """Parks a poll. Returns False if the poll must be answered now instead."""
     cdef int64_t until_ns = f.pass_ns + op.deadline_ns
     cdef bint has_capacity
     cdef Parked parked
@@ -369,6 +371,9 @@ cdef void refresh_after_snapshot(Front* f, Polls* p) noexcept nogil:
 
 
 cdef void polls_step(Front* f, bint abandoned, OpChain* ended) noexcept nogil:
+    """Reads the journal's new records, and moves the polls that have finished waiting into `ended`. `abandoned` says
+    that a client has cancelled an op.
+    """
     cdef Polls* p = <Polls*>f.polls
     follow(f, p)
     if p.snapshots != snapshot_progress(f):
@@ -383,6 +388,7 @@ cdef void polls_step(Front* f, bint abandoned, OpChain* ended) noexcept nogil:
 
 
 cdef int32_t poll_finish(Front* f, Op* op) noexcept nogil:
+    """After the fence: completes the reply, and returns the op's code."""
     cdef JournalCode code = JOURNAL_GONE
     cdef Call c
     if f.polls != NULL:
@@ -403,6 +409,7 @@ cdef int32_t poll_finish(Front* f, Op* op) noexcept nogil:
 
 
 cdef void polls_release(Front* f) noexcept nogil:
+    """No poll may be parked."""
     cdef Polls* p = <Polls*>f.polls
     if p == NULL:
         return

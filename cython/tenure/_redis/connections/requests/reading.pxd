@@ -1,14 +1,13 @@
-"""Commands that only read, carried out on the committed state of this member, behind a fence.
-
-Runs on the thread that serves the client.
-"""
+# Commands that only read, carried out on the committed state of this member, behind a fence.
+#
+# Runs on the thread that serves the client.
 
 from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
-from tenure._redis.call cimport Command
-from tenure._redis.connections.state.types cimport Client, ClientSide
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport Command
+from tenure._redis.connections.state.compiled cimport Client, ClientSide
+from tenure._store.tree.compiled cimport Key
 
 cdef enum Reading:
     READING_DONE = 0            # the reply is in the client's output

@@ -9,17 +9,12 @@ from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport FLAG_BLOCKING, FLAG_READ, MAX_REPLY, Call
-from tenure._redis.commands.stream_reading cimport FixedIds, fix_stream_ids
-from tenure._redis.connections.requests.rights cimport request_of, user_of
-from tenure._redis.connections.state.wording cimport error
-from tenure._redis.execute cimport execute_read
-from tenure._store.state.effects cimport key_find
-from tenure._store.state.elements cimport TYPE_STRING, elements_count, is_packed, value_bytes
-from tenure._store.tree.node cimport Item, Root
-from tenure._store.tree.space cimport space_at
-from tenure._store.tree.versions cimport Versions, versions_pin, versions_unpin
-from tenure._store.views.received cimport received_time_ms
+from tenure._redis.commands.compiled cimport FixedIds, fix_stream_ids
+from tenure._redis.compiled cimport FLAG_BLOCKING, FLAG_READ, MAX_REPLY, Call, execute_read
+from tenure._redis.connections.state.compiled cimport error
+from tenure._store.state.compiled cimport TYPE_STRING, elements_count, is_packed, key_find, value_bytes
+from tenure._store.tree.compiled cimport Item, Root, Versions, space_at, versions_pin, versions_unpin
+from tenure._store.views.compiled cimport received_time_ms
 
 
 cdef inline const Root* open_root(ClientSide* s, int32_t* slot) noexcept nogil:

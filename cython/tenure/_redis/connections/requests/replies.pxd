@@ -1,15 +1,13 @@
-"""A client's pending commands, in order, and their replies. Runs on the thread that serves the client."""
+# A client's pending commands, in order, and their replies. Runs on the thread that serves the client.
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport Command
-from tenure._redis.connections.state.types cimport Client, ClientSide, Op, OpKind
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport Command
+from tenure._redis.connections.state.compiled cimport Client, ClientSide, Op, OpKind
+from tenure._store.tree.compiled cimport Key
 
-# Allocates an op without adding it to the client's queue; null without memory.
-cdef Op* op_alone(ClientSide* s, Client* client, OpKind kind, const Command* command) noexcept nogil
 # Appends a pending command to the client's queue; null without memory.
 cdef Op* op_new(ClientSide* s, Client* client, OpKind kind, const Command* command) noexcept nogil
 # Marks an op whose reply is already in `op.reply`, so that it only waits for its turn.

@@ -1,6 +1,6 @@
 """Checks a client's ACL permissions. A stored user's requests go to the leader as `tenure.as USER COMMAND...`, and
-are checked again there (_redis/request.pyx). A `default` that the group does not store travels without a name, since leaders
-of earlier releases would refuse it.
+are checked again there (_redis/commands/request.pyx). A `default` that the group does not store travels without a name, since
+leaders of earlier releases would refuse it.
 """
 
 from libc.stdint cimport uint32_t
@@ -8,12 +8,13 @@ from libc.stdio cimport snprintf
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy
 
-from tenure._redis.connections.state.types cimport (
+from tenure._core.blob cimport Blob
+from tenure._redis.commands.compiled cimport put_command_part, request_new
+from tenure._redis.connections.state.compiled cimport (
     SESSION_AUTH, SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_HELLO, SESSION_PUBSUB, SESSION_QUIT,
     SESSION_RESET,
 )
-from tenure._redis.request cimport put_command_part, request_new
-from tenure._redis.users.users cimport ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, User, tell_refusal, user_may
+from tenure._redis.users.compiled cimport ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, User, tell_refusal, user_may
 
 cdef enum:
     WORD_BYTES = 64
@@ -51,6 +52,7 @@ cdef bint is_forbidden(
 
 
 cdef Key user_of(const Client* c) noexcept nogil:
+    """The user whose rules apply inside a script that runs on this member; empty if it is unrestricted."""
     return c.user.name if c.user != NULL and not c.user.free else Key(NULL, 0)
 
 
@@ -74,6 +76,9 @@ cdef const Key* with_user(const User* user, const Key* arguments, uint32_t* coun
 
 cdef Blob* request_of(
         const Client* c, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
+    """`request_new` and `put_command_part` for a client's command. They add the client's user, so that the leader checks
+    its current permissions, also inside scripts.
+    """
     cdef const Key* words = with_user(c.user, arguments, &count)
     cdef Blob* request = request_new(c.protocol, database, words, count) if words != NULL else NULL
     if words != arguments:

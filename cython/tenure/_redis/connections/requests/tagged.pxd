@@ -1,22 +1,21 @@
-"""Waits that do not block their connection, for `tenure.connect`. Runs on the thread that serves the client.
-
-    TENURE.QUEUE tag request                                as TENURE.TAKE (commands/own_clients.pyx)
-    TENURE.POLL tag version number milliseconds prefix...   as TENURE.CHANGES, but it waits for a change (polls.pxd)
-    TENURE.CANCEL tag                                       as if the connection had ended, for this wait only
-
-Each command is answered in turn, with OK or an error. Every accepted wait later gets exactly one RESP3 push, which holds its
-tag and its reply or error. The prefixes of a poll must be sorted, and none may begin with another. A poll cancels the earlier
-polls of its connection.
-
-While a connection has waits and the member knows a leader, it gets a *beat* twice a second: a push of the tag 0 and nil. A
-stopped member's kernel keeps the connection open, so only the beats tell a long wait from a dead one.
-"""
+# Waits that do not block their connection, for `tenure.connect`. Runs on the thread that serves the client.
+#
+#     TENURE.QUEUE tag request                                as TENURE.TAKE (commands/own_clients.pyx)
+#     TENURE.POLL tag version number milliseconds prefix...   as TENURE.CHANGES, but it waits for a change (polls.pxd)
+#     TENURE.CANCEL tag                                       as if the connection had ended, for this wait only
+#
+# Each command is answered in turn, with OK or an error. Every accepted wait later gets exactly one RESP3 push, which holds its
+# tag and its reply or error. The prefixes of a poll must be sorted, and none may begin with another. A poll cancels the earlier
+# polls of its connection.
+#
+# While a connection has waits and the member knows a leader, it gets a *beat* twice a second: a push of the tag 0 and nil. A
+# stopped member's kernel keeps the connection open, so only the beats tell a long wait from a dead one.
 
 from libc.stdint cimport uint32_t
 
-from tenure._redis.call cimport Command
-from tenure._redis.connections.state.types cimport Client, ClientSide
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport Command
+from tenure._redis.connections.state.compiled cimport Client, ClientSide
+from tenure._store.tree.compiled cimport Key
 
 # Runs one of the three commands. This and the next return False without memory.
 cdef bint tagged_execute(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil

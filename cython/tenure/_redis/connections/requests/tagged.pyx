@@ -5,19 +5,14 @@ from libc.string cimport memcmp
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._net.resp cimport emit_integer, emit_raw, emit_simple, resp_integer
-from tenure._redis.call cimport FLAG_FAST, FLAG_NO_MULTI, FLAG_NO_SCRIPT, GROUP_SERVER
-from tenure._redis.connections.requests.ops cimport op_release
-from tenure._redis.connections.requests.polls cimport MAX_POLL_MS, MAX_PREFIX_BYTES, MAX_PREFIXES
-from tenure._redis.connections.requests.replies cimport append_reply, op_abandon, op_alone, op_read, op_write
-from tenure._redis.connections.requests.rights cimport request_of
-from tenure._redis.connections.state.types cimport (
-    OP_IS_POLL, OP_IS_WRITE, SESSION_CANCEL, SESSION_POLL, SESSION_QUEUE, Op, OpKind, count_abandoned,
+from tenure._net.compiled cimport emit_integer, emit_raw, emit_simple, resp_integer
+from tenure._redis.compiled cimport FLAG_FAST, FLAG_NO_MULTI, FLAG_NO_SCRIPT, GROUP_SERVER, command_of, declare_session
+from tenure._redis.connections.state.compiled cimport (
+    OP_IS_POLL, OP_IS_WRITE, SESSION_CANCEL, SESSION_POLL, SESSION_QUEUE, Op, OpKind, count_abandoned, error, keeps_up,
+    pushed, text_key,
 )
-from tenure._redis.connections.state.wording cimport error, keeps_up, pushed, text_key
-from tenure._redis.table cimport command_of, declare_session
-from tenure._store.tree.tree cimport key_compare
-from tenure._store.views.watching cimport WHOLE
+from tenure._store.tree.compiled cimport key_compare
+from tenure._store.views.compiled cimport WHOLE
 
 cdef enum:
     BEAT_NS = 500000000

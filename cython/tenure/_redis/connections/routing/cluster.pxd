@@ -1,20 +1,19 @@
-"""Redis Cluster's protocol, for a member whose cluster is one group of a larger store. Runs on the client's thread.
+# Redis Cluster's protocol, for a member whose cluster is one group of a larger store. Runs on the client's thread.
+#
+# A member serves the keys of its own group, and redirects requests for all other keys. The *map* says where the other groups
+# are, but is only a hint. Python prepares the map (`_remote/cluster_replies.py`) as a series of length-prefixed strings, in the
+# order of `MapPart`.
+#
+# `tenure.connect` routes requests by itself. It names the group that it expects in HELLO. Only then may it send `TENURE.*`
+# commands, whose nested requests are not checked. It may also read any key, because the records of a rate limit are stored in
+# the group of the limit's key.
 
-A member serves the keys of its own group, and redirects requests for all other keys. The *map* says where the other groups
-are, but is only a hint. Python prepares the map (`_remote/cluster_replies.py`) as a series of length-prefixed strings, in the
-order of `MapPart`.
-
-`tenure.connect` routes requests by itself. It names the group that it expects in HELLO. Only then may it send `TENURE.*`
-commands, whose nested requests are not checked. It may also read any key, because the records of a rate limit are stored in
-the group of the limit's key.
-"""
-
-from libc.stdint cimport int32_t, uint32_t
+from libc.stdint cimport uint32_t
 
 from tenure._core.blob cimport Blob
-from tenure._redis.call cimport Command
-from tenure._redis.connections.state.types cimport Client, ClientSide
-from tenure._store.tree.node cimport Key
+from tenure._redis.compiled cimport Command
+from tenure._redis.connections.state.compiled cimport Client, ClientSide
+from tenure._store.tree.compiled cimport Key
 
 cdef enum MapPart:
     MAP_STORE = 0               # the name of the whole store
@@ -40,7 +39,6 @@ cdef void fail_transaction(Client* c, const Command* command) noexcept nogil
 
 # Each of these appends a reply, and returns False without memory.
 
-cdef bint reply_moved(Client* c, int32_t slot, Key address) noexcept nogil
 # The error for a request that is not routed here. It ends or breaks an open transaction.
 cdef bint refuse_route(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil
 # CLUSTER, READONLY, READWRITE and ASKING.
@@ -48,7 +46,5 @@ cdef bint cluster(ClientSide* s, Client* c, const Command* command, const Key* a
 # Checks HELLO's option GROUP, whose two numbers are the group and the count of groups. Sets `knows_group`, and replies with
 # an error if that is False.
 cdef bint confirm_group(ClientSide* s, Client* c, const Key* numbers) noexcept nogil
-# Appends two name-value pairs: this member's identity, and the replaced identities (`_remote/identities.py`).
-cdef bint put_identities(ClientSide* s, Client* c) noexcept nogil
 # Appends the four extra fields of HELLO's reply in a store with several groups.
 cdef bint put_store_fields(ClientSide* s, Client* c) noexcept nogil

@@ -1,19 +1,21 @@
 """Redirects the requests for other groups' keys, and answers CLUSTER from the map."""
 
-from libc.stdint cimport int64_t
+from libc.stdint cimport int32_t, int64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memset, strcmp, strncmp
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport blob_release
 from tenure._core.vec cimport Vec
-from tenure._net.resp cimport emit_bulk, emit_error, emit_integer, emit_raw, emit_simple, emit_text, resp_integer
-from tenure._redis.call cimport FLAG_READ
-from tenure._redis.connections.state.types cimport SESSION_EXEC, SESSION_WATCH, Transaction, forget_parts, forget_watched
-from tenure._redis.connections.state.wording cimport bulk_text, error, is_word, put_text, wrong_arity
-from tenure._redis.ownership cimport MANY_SLOTS, NO_SLOT, group_of_slot, refusal_with_groups, slot_of, slot_of_request
-from tenure._store.state.store cimport Share
-from tenure._store.tree.codec cimport Reader, reader_of, take_bytes
+from tenure._net.compiled cimport emit_bulk, emit_error, emit_integer, emit_raw, emit_simple, emit_text, resp_integer
+from tenure._redis.compiled cimport (
+    FLAG_READ, MANY_SLOTS, NO_SLOT, group_of_slot, refusal_with_groups, slot_of, slot_of_request,
+)
+from tenure._redis.connections.state.compiled cimport (
+    SESSION_EXEC, SESSION_WATCH, Transaction, bulk_text, error, forget_parts, forget_watched, is_word, put_text, wrong_arity,
+)
+from tenure._store.state.compiled cimport Share
+from tenure._store.tree.compiled cimport Reader, reader_of, take_bytes
 
 cdef const char* CROSS_SLOT = b"CROSSSLOT Keys in request don't hash to the same slot"
 cdef const char* FIXED_GROUPS = (
@@ -173,6 +175,7 @@ cdef bint confirm_group(ClientSide* s, Client* c, const Key* numbers) noexcept n
 
 
 cdef bint put_identities(ClientSide* s, Client* c) noexcept nogil:
+    """Appends two name-value pairs: this member's identity, and the replaced identities (`_remote/identities.py`)."""
     cdef char identity[17]
     # relaxed: observers poll this value
     snprintf(identity, sizeof(identity), b"%016llx", <unsigned long long>s.front.orders.identity.load(memory_order_relaxed))

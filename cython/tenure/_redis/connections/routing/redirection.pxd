@@ -1,23 +1,22 @@
-"""Redirects clients when this member of one of several groups cannot serve them. Unused in a store with one group.
-
-A member *sends on*, that is, redirects, in two cases: while it is stranded and its map shows a leader elsewhere, and
-permanently once `tenure recover` has replaced its cluster. A member is *stranded* after two election timeouts without a
-reachable leader, which is longer than any ordinary election.
-
-A command that has not left the member then gets MOVED, and the client repeats it at the leader. That must not reorder the
-commands of a connection. So the reply is CLUSTERDOWN, which no client follows, in each of these cases:
-
-    an earlier command has an unknown outcome, and the client sent this one before it could know that;
-    a later command has left the member;
-    the command has no key, or comes from `tenure.connect`, which chooses its members itself.
-
-After a MOVED, the connection runs no command that needs the group. Once the member serves again, it closes that connection.
-"""
+# Redirects clients when this member of one of several groups cannot serve them. Unused in a store with one group.
+#
+# A member *sends on*, that is, redirects, in two cases: while it is stranded and its map shows a leader elsewhere, and
+# permanently once `tenure recover` has replaced its cluster. A member is *stranded* after two election timeouts without a
+# reachable leader, which is longer than any ordinary election.
+#
+# A command that has not left the member then gets MOVED, and the client repeats it at the leader. That must not reorder the
+# commands of a connection. So the reply is CLUSTERDOWN, which no client follows, in each of these cases:
+#
+#     an earlier command has an unknown outcome, and the client sent this one before it could know that;
+#     a later command has left the member;
+#     the command has no key, or comes from `tenure.connect`, which chooses its members itself.
+#
+# After a MOVED, the connection runs no command that needs the group. Once the member serves again, it closes that connection.
 
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._redis.call cimport Command
-from tenure._redis.connections.state.types cimport STANDING_STRANDED, Client, ClientSide, Front, Op
+from tenure._redis.compiled cimport Command
+from tenure._redis.connections.state.compiled cimport STANDING_STRANDED, Client, ClientSide, Front, Op
 
 # The loop, in every pass: publishes this member's `Standing` and its cluster's identity.
 cdef void publish_standing(Front* f) noexcept nogil

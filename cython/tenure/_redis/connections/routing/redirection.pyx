@@ -3,18 +3,15 @@
 from libc.stdint cimport int32_t, int64_t, uint32_t
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._net.resp cimport emit_error
+from tenure._net.compiled cimport emit_error
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport LEADER, NO_MEMBER
-from tenure._redis.call cimport FLAG_SESSION
-from tenure._redis.connections.routing.cluster cimport MAP_LEADER, MAP_REFUSAL, fail_transaction, part_of, reply_moved
-from tenure._redis.connections.state.addresses cimport is_connected
-from tenure._redis.connections.state.types cimport (
+from tenure._redis.compiled cimport FLAG_SESSION
+from tenure._redis.connections.state.compiled cimport (
     CLOSES_WHEN_IDLE, FOLLOWS_DOUBT, OP_REFUSED, OP_SENT_ON, SESSION_EXEC, SESSION_POLL, SESSION_QUEUE, SESSION_SSUBSCRIBE,
-    SESSION_WATCH, STANDING_LEADERLESS, STANDING_LED, WAS_REDIRECTED,
+    SESSION_WATCH, STANDING_LEADERLESS, STANDING_LED, WAS_REDIRECTED, error, is_connected,
 )
-from tenure._redis.connections.state.wording cimport error
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 cdef const char* NO_LEADER = b"CLUSTERDOWN this member has lost touch with its group's leader: the command was not executed"
 

@@ -1,9 +1,9 @@
-"""ROLE and SENTINEL, by which clients find the leader. Runs on the thread that serves the client."""
+# ROLE and SENTINEL, by which clients find the leader. Runs on the thread that serves the client.
 
 from libc.stdint cimport uint32_t
 
-from tenure._redis.connections.state.types cimport Client, ClientSide, Front
-from tenure._store.tree.node cimport Key
+from tenure._redis.connections.state.compiled cimport Client, ClientSide, Front
+from tenure._store.tree.compiled cimport Key
 
 # `master` or `slave`. Any thread.
 cdef const char* role_of(const Front* f) noexcept nogil

@@ -15,14 +15,14 @@ from libc.string cimport memcpy
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.vec cimport Vec
+from tenure._host.state.compiled cimport ROSTER_ADDRESS_BYTES
 from tenure._host.state.gauges cimport gauge_get
-from tenure._host.state.roster cimport ROSTER_ADDRESS_BYTES
-from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_map, emit_raw, emit_simple, resp_format
+from tenure._net.compiled cimport emit_array, emit_bulk, emit_integer, emit_map, emit_raw, emit_simple, resp_format
 from tenure._raft.types cimport LEADER
-from tenure._redis.connections.routing.cluster cimport put_identities
-from tenure._redis.connections.state.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_leader, addresses_of
-from tenure._redis.connections.state.types cimport STANDING_LED
-from tenure._redis.connections.state.wording cimport bulk_text, error, is_word, unknown_subcommand, wrong_arity
+from tenure._redis.connections.state.compiled cimport (
+    STANDING_LED, AddressTable, MemberAddress, addresses_in, addresses_leader, addresses_of, bulk_text, error, is_word,
+    unknown_subcommand, wrong_arity,
+)
 
 cdef enum:
     RUN_ID_BYTES = 40

@@ -1,15 +1,13 @@
-"""The Redis addresses of all members, and which member leads.
-
-Only the loop touches the mutable `AddressBook`. Any thread may read an `AddressTable`, which is an immutable copy.
-"""
+# The Redis addresses of all members, and which member leads.
+#
+# Only the loop touches the mutable `AddressBook`. Any thread may read an `AddressTable`, which is an immutable copy.
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
-from tenure._host.group.member cimport Member
-from tenure._host.state.roster cimport ROSTER_ADDRESS_BYTES, Roster, RosterCode, RosterEntry
-from tenure._net.transport cimport Transport
+from tenure._host.state.compiled cimport ROSTER_ADDRESS_BYTES, Member, Roster, RosterCode, RosterEntry
+from tenure._net.compiled cimport Transport
 
 cdef struct AddressBook:
     Roster own                  # this member's address, stored without its id; empty if it serves no Redis clients

@@ -11,10 +11,10 @@ from libc.stdint cimport int32_t
 from libc.string cimport memcmp, memset, strcmp
 
 from tenure._core.blob cimport blob_new
-from tenure._host.state.roster cimport (
-    ROSTER_MALFORMED, ROSTER_MEMBERS, roster_set_own, roster_encode, roster_find, roster_merge, roster_release, roster_split,
+from tenure._host.state.compiled cimport (
+    ROSTER_MALFORMED, ROSTER_MEMBERS, roster_encode, roster_find, roster_merge, roster_release, roster_set_own, roster_split,
 )
-from tenure._net.transport cimport PeerStatistics, transport_send_data, transport_statistics
+from tenure._net.compiled cimport PeerStatistics, transport_send_data, transport_statistics
 from tenure._raft.types cimport Configuration
 
 

@@ -1,8 +1,6 @@
-"""A member's clients by id; see `client_directory.hpp`."""
+# A member's clients by id; see `client_directory.hpp`.
 
 from libc.stdint cimport uint32_t, uint64_t
-
-from tenure._redis.connections.state.types cimport Directory
 
 
 cdef extern from "tenure/_redis/connections/state/client_directory.hpp" namespace "tenure" nogil:

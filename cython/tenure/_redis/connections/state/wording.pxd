@@ -1,10 +1,9 @@
-"""Replies and errors of connection commands. Each returns False without memory."""
+# Replies and errors of connection commands. Each returns False without memory.
 
 from libc.stdint cimport int64_t
 
 from tenure._core.vec cimport Vec
-from tenure._redis.connections.state.types cimport MAX_UNREAD_BYTES, Client, ClientSide
-from tenure._store.tree.node cimport Key
+from tenure._store.tree.compiled cimport Key
 
 cdef bint error(Vec[char]* out, const char* text) noexcept nogil       # `text` begins with the error code: "ERR ..."
 cdef bint bulk_text(Vec[char]* out, const char* text) noexcept nogil

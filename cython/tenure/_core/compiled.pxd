@@ -1,0 +1,12 @@
+"""The types of this folder, and the functions that other folders call. Each file comes after those that it needs."""
+
+include "applied_index.pxd"
+include "clock.pxd"
+include "lease.pxd"
+include "fence.pxd"
+include "queue.pxd"
+include "read_source.pxd"
+include "reserve.pxd"
+include "sha256.pxd"
+include "state_machine.pxd"
+include "wakeup.pxd"

@@ -1,0 +1,17 @@
+"""The primitives: clocks, the lease word, the fence, queues and wakeups.
+
+These files are one extension module. Each comes after those that it needs.
+"""
+
+include "clock.pyx"            # the lease clock
+include "applied_index.pyx"    # the applied index, and waiting for it
+include "lease.pyx"            # the lease word
+include "fence.pyx"            # the check before a local read
+include "read_source.pyx"      # what the C interface reads from
+include "capsule.pyx"          # the C interface's table of functions
+include "queue.pyx"            # a bounded queue with many producers
+include "reserve.pyx"          # when a listener refuses for lack of descriptors
+include "sha256.pyx"           # SHA-256 and its HMAC
+include "state_lock.pyx"       # the lock around a Python state machine
+include "state_machine.pyx"    # carries a compiled state machine to the host
+include "wakeup.pyx"           # a futex and an eventfd

@@ -1,0 +1,12 @@
+"""The host: the loop that runs members, and connects them to disks, peers and callers.
+
+These files are one extension module. Each comes after those that it needs.
+"""
+
+include "apply.pyx"          # the apply loop
+include "front_end.pyx"      # the base class of protocol servers
+include "link_watch.pyx"     # links that are down, silent or slow
+include "arrivals.pyx"       # messages from peers
+include "submissions.pyx"    # calls from other threads
+include "loop.pyx"           # the loop
+include "host.pyx"           # creating, starting and stopping a host

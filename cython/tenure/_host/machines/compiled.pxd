@@ -1,0 +1,7 @@
+"""The types of this folder, and the functions that other folders call. Each file comes after those that it needs."""
+
+include "code_notes.pxd"
+include "hung_apply.pxd"
+include "python_machine.pxd"
+include "skip_entries.pxd"
+include "skipped_commands.pxd"

@@ -1,0 +1,10 @@
+"""The loop's side of state machines in Python, which may raise or hang.
+
+These files are one extension module. Each comes after those that it needs.
+"""
+
+include "skip_entries.pyx"        # the list of skip entries
+include "code_notes.pyx"          # entries with the fingerprint of the leader's code
+include "hung_apply.pyx"          # detects an `apply` that hangs
+include "python_machine.pyx"      # hands entries to the Python thread
+include "skipped_commands.pyx"    # commands that raise

@@ -1,0 +1,9 @@
+"""Which hosts belong to the cluster, where they are, and the links to them.
+
+These files are one extension module. Each comes after those that it needs.
+"""
+
+include "group_sync.pyx"    # gives all groups the members of the first
+include "peer_info.pyx"     # what hosts report about each other
+include "links.pyx"         # which peers to dial, and where
+include "identity.pyx"      # changes this host's member id

@@ -1,0 +1,11 @@
+"""The types of this folder, and the functions that other folders call. Each file comes after those that it needs."""
+
+include "call.pxd"
+include "blocked.pxd"
+include "execute.pxd"
+include "key_arguments.pxd"
+include "keyspace_events.pxd"
+include "ownership.pxd"
+include "patterns.pxd"
+include "random.pxd"
+include "table.pxd"

@@ -1,0 +1,14 @@
+"""What every Redis command needs: the command table, its checks, and the helpers of a call.
+
+These files are one extension module. Each comes after those that it needs.
+"""
+
+include "call.pyx"               # finds keys, parses arguments and replies
+include "blocked.pyx"            # the timeouts of blocking commands
+include "keyspace_events.pyx"    # emits keyspace events
+include "table.pyx"              # the command table
+include "execute.pyx"            # checks and runs a command
+include "key_arguments.pyx"      # which arguments are keys
+include "ownership.pyx"          # the slot of a request
+include "patterns.pyx"           # glob patterns
+include "random.pyx"             # random numbers and samples

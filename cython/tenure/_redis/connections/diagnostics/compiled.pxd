@@ -1,0 +1,4 @@
+"""The types of this folder, and the functions that other folders call. Each file comes after those that it needs."""
+
+include "monitors.pxd"
+include "slowlog.pxd"

@@ -1,0 +1,10 @@
+"""The types of this folder, and the functions that other folders call. Each file comes after those that it needs."""
+
+include "authentication.pxd"
+include "client_commands.pxd"
+include "config_commands.pxd"
+include "info.pxd"
+include "routing_tips.pxd"
+include "session.pxd"
+include "sign_ins.pxd"
+include "transactions.pxd"

@@ -1,0 +1,16 @@
+"""The commands about a connection or this member, and the collecting of transactions.
+
+These files are one extension module. Each comes after those that it needs.
+"""
+
+include "client_commands.pyx"      # CLIENT
+include "authentication.pyx"       # checks passwords
+include "acl.pyx"                  # ACL
+include "routing_tips.pyx"         # the request and response policies of commands
+include "command_docs.pyx"         # COMMAND
+include "operator_commands.pyx"    # the table of administrative commands
+include "info.pyx"                 # INFO
+include "config_commands.pyx"      # CONFIG
+include "sign_ins.pyx"             # which requests need current users
+include "session.pyx"              # PING, HELLO, AUTH, SELECT and their relatives
+include "transactions.pyx"         # MULTI, EXEC and WATCH

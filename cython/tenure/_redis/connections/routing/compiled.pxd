@@ -1,0 +1,5 @@
+"""The types of this folder, and the functions that other folders call. Each file comes after those that it needs."""
+
+include "cluster.pxd"
+include "redirection.pxd"
+include "sentinel.pxd"

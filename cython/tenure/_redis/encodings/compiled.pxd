@@ -1,0 +1,12 @@
+"""The types of this folder, and the functions that other folders call. Each file comes after those that it needs."""
+
+include "geohash.pxd"
+include "hyperloglog.pxd"
+include "rdb.pxd"
+include "listpacks.pxd"
+include "positions.pxd"
+include "stream_records.pxd"
+include "rdb_streams.pxd"
+include "scan_cursors.pxd"
+include "scored.pxd"
+include "sha1.pxd"

@@ -1,0 +1,13 @@
+"""The types of this folder, and the functions that other folders call. Each file comes after those that it needs."""
+
+include "error.pxd"
+include "directory.pxd"
+include "file_seam.pxd"
+include "group_logs.pxd"
+include "mark.pxd"
+include "segment.pxd"
+include "snapshot_file.pxd"
+include "time_note.pxd"
+include "wal_state.pxd"
+include "wal.pxd"
+include "wal_recovery.pxd"

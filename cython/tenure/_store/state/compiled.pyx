@@ -1,0 +1,25 @@
+"""A store's state, and all that changes it.
+
+These files are one extension module. Each comes after those that it needs.
+"""
+
+include "blocked_requests.pyx"    # requests that wait for a write
+include "elements.pyx"            # reads collections
+include "changes.pyx"             # decodes an effect
+include "element_ranges.pyx"      # cuts a range out of a collection
+include "field_ends.pyx"          # TTLs of hash fields
+include "read_log.pyx"            # records of reads, for eviction
+include "uses.pyx"                # the keys' LRU and LFU data
+include "effects.pyx"             # applies and records effects
+include "dump.pyx"                # writes and loads dumps
+include "relocation.pyx"          # moves blocks out of draining slabs
+include "compaction.pyx"          # when to sweep and to move
+include "expired_keys.pyx"        # counts expired keys
+include "keyspace_events.pyx"     # keyspace events and their setting
+include "memory_settings.pyx"     # the group's memory settings
+include "store.pyx"               # applies entries, and evaluates atomic writes
+include "chunks.pyx"              # dumps for Python
+include "collector.pyx"           # chooses expired keys to remove
+include "eviction.pyx"            # chooses keys to evict
+include "level.pyx"               # the group's level
+include "old_answers.pyx"         # drops stored answers

@@ -1,0 +1,10 @@
+"""The types of this folder, and the functions that other folders call. Each file comes after those that it needs."""
+
+include "slab.pxd"
+include "space.pxd"
+include "node.pxd"
+include "codec.pxd"
+include "versions.pxd"
+include "item_sums.pxd"
+include "packed.pxd"
+include "tree.pxd"

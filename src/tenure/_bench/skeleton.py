@@ -1,0 +1,6 @@
+"""What Python uses of `skeleton.pyx`."""
+
+# ruff: noqa: F401
+from tenure._bench.compiled import SKELETON_READ as READ
+from tenure._bench.compiled import SKELETON_WRITE as WRITE
+from tenure._bench.compiled import SkeletonHost

@@ -1,0 +1,4 @@
+"""What Python uses of `read_source.pyx`."""
+
+# ruff: noqa: F401
+from tenure._core.compiled import ReadHandle, ReadSource

@@ -1,0 +1,4 @@
+"""What Python uses of `reserve.pyx`."""
+
+# ruff: noqa: F401
+from tenure._core.compiled import must_refuse

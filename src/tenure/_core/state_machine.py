@@ -1,0 +1,4 @@
+"""What Python uses of `state_machine.pyx`."""
+
+# ruff: noqa: F401
+from tenure._core.compiled import NativeMachine

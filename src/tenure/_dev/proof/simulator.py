@@ -1,0 +1,15 @@
+"""What Python uses of `simulator.pyx`."""
+
+# ruff: noqa: F401
+from tenure._dev.proof.compiled import (
+    COUNTERS,
+    FAULTS,
+    INPUTS,
+    MESSAGES,
+    OPERATIONS,
+    ROLES,
+    STATUSES,
+    VIAS,
+    VIOLATIONS,
+    Simulator,
+)

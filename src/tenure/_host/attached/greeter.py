@@ -1,0 +1,4 @@
+"""What Python uses of `greeter.pyx`."""
+
+# ruff: noqa: F401
+from tenure._host.attached.compiled import Greeter

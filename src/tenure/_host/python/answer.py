@@ -1,0 +1,4 @@
+"""What Python uses of `answer.pyx`."""
+
+# ruff: noqa: F401
+from tenure._host.python.compiled import Answer

@@ -1,0 +1,17 @@
+"""What Python uses of `host_core.pyx`."""
+
+# ruff: noqa: F401
+from tenure._host.python.compiled import (
+    BOOK_MEMBERS,
+    CAMPAIGN,
+    CHANGE,
+    DELIVER,
+    PROPOSE,
+    READ,
+    RELEASE_GRANT,
+    SNAPSHOT,
+    STEP_DOWN,
+    TRANSFER,
+    CoreError,
+    HostCore,
+)

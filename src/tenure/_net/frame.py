@@ -1,0 +1,4 @@
+"""What Python uses of `frame.pyx`."""
+
+# ruff: noqa: F401
+from tenure._net.compiled import HEADER_BYTES, RESULT_NAMES, TYPES, build, parse

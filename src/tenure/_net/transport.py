@@ -1,0 +1,4 @@
+"""What Python uses of `transport.pyx`."""
+
+# ruff: noqa: F401
+from tenure._net.compiled import CLOSE_REASON_NAMES

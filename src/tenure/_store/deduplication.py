@@ -1,0 +1,5 @@
+"""What Python uses of `deduplication.pyx`."""
+
+# ruff: noqa: F401
+from tenure._store.compiled import encode_deduplicated as encode
+from tenure._store.compiled import encode_for_client, in_lane

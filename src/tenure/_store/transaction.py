@@ -1,0 +1,6 @@
+"""What Python uses of `transaction.pyx`."""
+
+# ruff: noqa: F401
+from tenure._store.compiled import CHANGED, DONE, FULL
+from tenure._store.compiled import decode_transaction_answer as decode
+from tenure._store.compiled import encode_transaction as encode

@@ -1,0 +1,52 @@
+"""The top-level names of the files that one extension module includes: what each means, and which file needs which."""
+
+from __future__ import annotations
+
+import builtins
+import functools
+from collections import defaultdict
+from pathlib import Path
+
+from tests.harness.compiled_sources import SOURCES, module_name, original_of, parts_of
+from tests.harness.cython_names import defined_names, imports, used_names
+
+
+@functools.cache
+def origin(module: str, name: str, root: Path) -> str:
+    """Where an imported name is defined. A module may pass on what it has cimported."""
+    source = root.joinpath(*original_of(module).split(".")).with_suffix(".pyx")
+    files = list(filter(Path.exists, (source.with_suffix(".pxd"), source, *parts_of(source))))
+    for path in files:
+        if name in defined_names(path):
+            return f"{module_name(path, root)}.{name}"
+    for path in files:
+        if name in imports(path):
+            return origin(*imports(path)[name], root)
+    return f"{module}.{name}"
+
+
+def clashes(source: Path, root: Path = SOURCES) -> list[str]:
+    """A sentence for each name with several meanings in this module. Cython would silently choose one of them."""
+    files: dict[str, dict[str, str]] = defaultdict(dict)  # for each name and each of its meanings, a file that has it
+    for path in parts_of(source):
+        file = str(path.relative_to(root))
+        for name in defined_names(path):
+            files[name].setdefault(f"{module_name(path, root)}.{name}", file)
+        for name, (module, there) in imports(path).items():
+            files[name].setdefault(origin(module, there, root), file)
+    for name in files.keys() & vars(builtins):
+        files[name]["builtins"] = "Python's builtins"
+    return sorted(
+        f"`{name}` means different things in {' and '.join(meanings.values())}"
+        for name, meanings in files.items()
+        if len(meanings) > 1
+    )
+
+
+def needs_among(parts: list[Path]) -> dict[Path, set[Path]]:
+    """For each file, the others that define a name which it uses. A prototype counts as the definition."""
+    homes = {name: path for path in reversed(parts) for name in defined_names(path)}
+    return {
+        path: {homes[name] for name in used_names(path) & homes.keys() if homes[name].stem != path.stem}
+        for path in parts
+    }
