@@ -20,7 +20,7 @@ ifeq ($(origin CXX),default)
 export CC := ccache gcc
 export CXX := ccache g++
 export CCACHE_NOHASHDIR := 1
-export CCACHE_SLOPPINESS := pch_defines,time_macros,include_file_ctime,include_file_mtime
+export CCACHE_SLOPPINESS := include_file_ctime,include_file_mtime
 endif
 endif
 
@@ -89,9 +89,9 @@ SOAK_ARGS ?= --minutes 30
 soak: build
 	$(BIN)/python -m tests.soak $(SOAK_ARGS)
 
-# The first look at the product: an environment with what it needs to run, the modules it runs, and a cluster at work.
+# The first look at the product: an environment with what it needs, the modules it runs, and a cluster that loses its leader.
 # Nothing but Python with its headers and a C++ compiler is needed.
-DEMO_ARGS ?= --seconds 20
+DEMO_ARGS ?= --fail-leader --seconds 20
 .PHONY: demo
 demo:
 	$(PYTHON) -c 'import sys; assert sys.version_info >= (3, 11), "tenure needs Python 3.11 or later: make PYTHON=..."'
@@ -103,7 +103,7 @@ demo:
 		touch $(VENV)/demo; }
 	@echo 'Compiling the core. The first time, that takes a minute and a half on two fast cores, and up to four minutes on slow ones.'
 	TENURE_ONLY=_core,_host,_net,_raft,_redis,_storage,_store $(BIN)/python setup.py --quiet build_ext --inplace
-	$(BIN)/tenure demo $(DEMO_ARGS)
+	$(BIN)/tenure demo --events $(DEMO_ARGS)
 
 # Every bound on time, rate or memory, on a quiet machine. What `tenure bench` finds also lands under build/bench.
 .PHONY: bench

@@ -82,6 +82,16 @@ def test_the_fail_over_of_a_leader(how):
     assert re.search(r"ok .* the old lease was over at least \d+ ms before member", output)
 
 
+def test_events_and_the_summary_fit_a_narrow_page():
+    with start_demo("--fail-leader", "--events") as demo:
+        output = read_until(demo, "follows member")
+        demo.send_signal(signal.SIGINT)
+        output += demo.stdout.read()
+        assert demo.wait(HANG_S) == 0, output
+    assert all(part in output for part in ("has run out", "reads by a lease of its own", "0 stale reads"))
+    assert [line for line in output.splitlines() if line.startswith("t=") or len(line) > 120] == []
+
+
 def in_a_terminal(columns, lines, *arguments, until=None):
     """Return all that the demo draws, and the lines of each frame but the last, which the summary follows.
 

@@ -77,6 +77,9 @@ def show_postgresql(url: str, seconds: float | None, rate: float, *, kills_chief
 @click.option("--rate", type=click.FloatRange(16, 100_000), default=400.0, show_default=True, help="Calls per second.")
 @click.option("--plain", is_flag=True, help="Print plain lines instead of a live view, as without a terminal.")
 @click.option(
+    "--events", is_flag=True, help="In plain lines, print only events and the summary, not the figures of each second."
+)
+@click.option(
     "--url", metavar="URL", help="Run three instances on this PostgreSQL instead, in a store that it drops again."
 )
 @click.option(
@@ -95,6 +98,7 @@ def demo(
     plain: bool,
     url: str | None,
     groups: int,
+    events: bool = False,
 ) -> None:
     """Run a cluster of three members on this machine and show it at work."""
     from tenure.cli.demo.cluster import DemoCluster, DemoFailure
@@ -123,7 +127,7 @@ def demo(
                 result = 0 if GroupsDemo(cluster, rate).run(seconds, how if fail_leader else None) else EXIT_FAILED
             else:
                 cluster = stack.enter_context(DemoCluster(directory, rate=rate, config={"reads": "everywhere"}))
-                result = Demo(cluster, seconds, how if fail_leader else None, plain).run()
+                result = Demo(cluster, seconds, how if fail_leader else None, plain, only_events=events).run()
         except DemoFailure as failure:
             click.echo(f"tenure demo: {failure}", err=True)
             result = EXIT_FAILED
@@ -135,11 +139,14 @@ def demo(
 class Demo:
     """One run. The main thread alone."""
 
-    def __init__(self, cluster: DemoCluster, seconds: float | None, how: How | None, plain: bool) -> None:
+    def __init__(
+        self, cluster: DemoCluster, seconds: float | None, how: How | None, plain: bool, *, only_events: bool
+    ) -> None:
         self.cluster = cluster
         self.seconds = seconds
         self.how = how
         self.plain = plain
+        self.only_events = only_events
         self.failover: Failover | None = None
         self._former: list[dict[str, Any]] = []  # last reports of processes that ended on purpose
         self._latencies: dict[str, dict[str, int]] = {}
@@ -344,7 +351,7 @@ class Demo:
             def write(scene: Scene) -> None:
                 nonlocal last
                 self._tell_story()
-                if scene.elapsed_s - last >= PLAIN_S:
+                if not self.only_events and scene.elapsed_s - last >= PLAIN_S:
                     last = scene.elapsed_s
                     self._say(plain_line(scene))
 
