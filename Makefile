@@ -45,8 +45,10 @@ $(TOOLS): $(READY)
 build: $(READY)
 	$(BIN)/python setup.py --quiet build_ext --inplace
 
-# There are more workers than processors, since many tests wait for real processes. tests/harness/tiers.py has the tiers.
+# tests/harness/tiers.py has the tiers. Each worker collects all tests anew, so the quick tier gets at most one for each
+# processor. The system tier gets more, since many of its tests wait for real processes.
 WORKERS ?= 4
+test: WORKERS = $(if $(filter 1 2 3,$(shell nproc)),$(shell nproc),4)
 PYTEST = $(BIN)/python -m pytest -n $(WORKERS)
 test: build $(if $(OTHER),,ruff)
 	$(PYTEST) --tier quick $(PYTEST_ARGS)

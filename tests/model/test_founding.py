@@ -19,6 +19,7 @@ def test_with_every_rule_there_is_one_group_and_it_is_never_stuck(start: str) ->
     assert found.states > 3_000
 
 
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("rule", RULES)
 def test_without_a_rule_something_breaks(rule: str) -> None:
     start, terms = SEARCHES[rule]

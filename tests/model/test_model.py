@@ -54,7 +54,8 @@ def breaks(result: Result) -> set[str]:
 
 
 LARGE = {"removals-restart", "core", "removals", "clocks", "bounds", "shrink", "replace", "grow"}  # seconds each
-LARGE |= {"grants", "grants-aside"}
+LARGE |= {"grants", "grants-aside", "terms", "late", "reader"}
+FOUND_LATE = {"H17-applied", "H17-carried", "H17-campaign", "H17-durable", "H21", "H39", "H41", "H43", "H44", "H46"}
 
 
 @pytest.mark.parametrize(
@@ -68,7 +69,14 @@ def test_with_every_guard_no_state_breaks_an_invariant(name: str) -> None:
     assert result.collision_probability < 1e-6
 
 
-@pytest.mark.parametrize("name", [name for name, gap in GAPS.items() if gap.breaks is not None])
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=pytest.mark.system if name in FOUND_LATE else ())
+        for name, gap in GAPS.items()
+        if gap.breaks is not None
+    ],
+)
 def test_without_a_guard_its_invariant_fails(name: str) -> None:
     result = without(name)
     assert result.violation == GAPS[name].breaks
@@ -125,6 +133,7 @@ def test_symmetry_changes_no_shortest_way(gap: str) -> None:
     assert merged.states < apart.states
 
 
+@pytest.mark.system
 def test_symmetry_merges_no_more_states_than_there_are_orders() -> None:
     merged, apart = explore(SMALL), explore(SMALL, symmetry=False)
     assert merged.violation is apart.violation is None

@@ -73,6 +73,7 @@ def test_h10_clock_rates_beyond_the_bound() -> None:
     guard_is_needed("H10")
 
 
+@pytest.mark.system
 def test_h11_one_check_serves_many_reads() -> None:
     guard_is_needed("H11")
 
@@ -145,6 +146,7 @@ def test_h35_a_directory_put_back_from_a_copy() -> None:
     guard_is_needed("H35")
 
 
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize("name", GRANT_SCENARIOS)
 def test_each_guard_of_grants_is_needed(name: str) -> None:
     guard_is_needed(name)

@@ -49,7 +49,7 @@ def lacking(total: Counter[str], least: dict[str, int]) -> dict[str, tuple[int, 
     return {name: (total[name], wanted) for name, wanted in least.items() if total[name] < wanted}
 
 
-@pytest.mark.system(keep=8)
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize("name", COVERAGE)
 def test_nothing_is_found(name: str) -> None:
     seeds, least = COVERAGE[name]

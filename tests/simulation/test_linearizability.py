@@ -480,7 +480,7 @@ def spoil(history: list[Operation], rng: random.Random) -> list[Operation]:
     return spoiled
 
 
-@pytest.mark.system(keep=4)
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("clients", [1, 3, 8, 20])
 @pytest.mark.parametrize("unknown", [0.0, 0.05, 0.3])
 def test_histories_of_a_real_register_are_linearizable(clients: int, unknown: float) -> None:

@@ -191,6 +191,7 @@ MIXES = [
 ]
 
 
+@pytest.mark.system
 def test_agrees_with_plain_search_on_longer_histories() -> None:
     told = {True: 0, False: 0}
     for seed in range(4000):

@@ -35,6 +35,7 @@ def operations(draw: st.DrawFn) -> Operation:
     return Operation(draw(VALUES), op, draw(st.text()), draw(value), draw(out), call, ret, status)  # type: ignore[arg-type]
 
 
+@pytest.mark.system
 @given(operations())
 def test_line_round_trips(operation: Operation) -> None:
     assert parse_operation(dump_operation(operation)) == operation

@@ -21,7 +21,7 @@ def what(report) -> list[str]:
     return [found.what for found in report.violations if isinstance(found, MachineViolation)]
 
 
-@pytest.mark.system(keep=4)
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("profile", ["calm", "swarm", "crashes", "snapshots", "membership"])
 @pytest.mark.parametrize(
     "workload",
@@ -42,7 +42,7 @@ def test_a_correct_machine_passes(profile: str, workload: Workload) -> None:
         assert total["restarts"] > 0
 
 
-@pytest.mark.system(keep=2)
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize(
     ("machine", "profile", "found"),
     [

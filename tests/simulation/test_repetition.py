@@ -28,6 +28,7 @@ def run(seeds: range) -> None:
         assert seen[f"code {OK}"] > 5 * seen[f"code {UNKNOWN}"] > 0, seen
 
 
+@pytest.mark.system
 def test_the_rules_of_repetition_hold() -> None:
     run(range(*map(int, os.environ.get("TENURE_REPETITION_SEEDS", "0:24").split(":"))))
 

@@ -76,6 +76,7 @@ def test_h63_a_lease_that_rests_on_progress_is_found(planted):
 THROTTLED = Fault(kind="slow_link", at_ns=BEGIN_NS, member=1, direction="out", until_ns=1000 * S, value=2 * S)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("leases", [True, False])
 def test_a_leader_behind_a_slow_uplink_is_replaced_once_and_the_group_serves_again(leases):
     profile = CALM if leases else dataclasses.replace(CALM, promise_ns=0, grants_wanted_ns=0, founding=True)

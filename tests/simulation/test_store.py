@@ -15,6 +15,7 @@ from tenure.sim.profile import MS, S, random_profile
 from tenure.sim.scenarios import SCENARIOS
 
 
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize(
     "name", ["swarm", "swarm5", "crashes", "retries", "snapshots", "handover", "membership", "single"]
 )
@@ -77,6 +78,7 @@ def test_watchers_lock_holders_and_tellers_are_told_the_same(name: str) -> None:
     assert sum(report.counters["moved"] for report in reports) > 200
 
 
+@pytest.mark.system
 def test_a_lock_with_two_holders_and_money_out_of_nothing_are_found() -> None:
     """A new leader causes them if it evaluates requests before it has applied the entries that it inherited."""
     profile = dataclasses.replace(SCENARIOS["S01"].profile, observers=True)

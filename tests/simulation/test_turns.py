@@ -41,6 +41,7 @@ def failover(seed, *faults, turns=True, **settings):
     return math.inf
 
 
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("members", [3, 5])
 def test_the_first_in_turn_is_elected_soon_after_the_timeout(members):
     with_turns = [failover(seed, members=members) for seed in SEEDS]
@@ -61,6 +62,7 @@ def test_h59_a_voter_that_alone_hears_no_leader_causes_no_election(member):
         assert report.counters["elections"] == elections
 
 
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("promise_ns", [990 * MS, 500 * MS])
 @pytest.mark.parametrize("member", [2, 3])
 def test_h60_a_voter_with_the_shorter_log_that_has_missed_ticks_is_asked_again(member, promise_ns):
@@ -78,6 +80,7 @@ def test_h61_a_voter_that_cannot_win_costs_one_turn(member, state):
     assert max(failover(seed, fault, members=5, read_percent=0) for seed in SEEDS[:5]) <= 1.25
 
 
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("round_trip_ms", [100, 200, 300])
 def test_h62_slow_links_are_no_worse_than_with_random_timeouts(round_trip_ms):
     links = {"delay_min_ns": round_trip_ms * MS * 9 // 20, "delay_max_ns": round_trip_ms * MS * 11 // 20}

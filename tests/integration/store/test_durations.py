@@ -65,6 +65,7 @@ SERVICES = {
 }  # each has its own tests
 
 
+@pytest.mark.system
 def test_no_public_call_takes_a_duration_only_as_a_number():
     only_numbers = []
     for name, written in public_names(Path(__file__).parents[3]).items():

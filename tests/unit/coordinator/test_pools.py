@@ -19,6 +19,7 @@ class Abandoned:
         pass
 
 
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize("allocations", range(1, 10))
 def test_links_may_be_collected_while_the_pool_lists_them(allocations):
     """Python 3.11 collects inside `dict.copy`, if it has no spare dictionary. The copy then has a wrong size."""

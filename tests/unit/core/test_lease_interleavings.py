@@ -28,6 +28,7 @@ def explore_all(broken: Mutation) -> int:
     )
 
 
+@pytest.mark.system
 def test_every_interleaving_of_three_threads_is_as_specified() -> None:
     states = explore_all(CORRECT)
     assert states > 50_000, "the exploration became too small to mean anything"

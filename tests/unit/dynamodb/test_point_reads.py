@@ -120,6 +120,7 @@ ODD = st.one_of(
 )
 
 
+@pytest.mark.system
 @settings(max_examples=1500)
 @given(plain=PLAIN, strange=st.none() | REQUESTS, odd=st.just({}) | ODD.map(dict), compact=st.booleans())
 def test_no_client_sees_which_path_its_request_took(db, plain, strange, odd, compact):

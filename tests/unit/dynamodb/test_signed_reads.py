@@ -226,6 +226,7 @@ CUTS = st.tuples(st.integers(0, 620), st.integers(0, 3), st.binary(max_size=3) |
 SECRETS = st.sampled_from([KEYS, KEYS, KEYS, {}, {"AKIDONE": "wrong"}, {"AKIDONE": KEYS["AKID/TWO"], "": "", "/": ""}])
 
 
+@pytest.mark.system
 @settings(max_examples=1500)
 @given(how=ODD, cut=st.none() | CUTS, secrets=SECRETS)
 @example(how={}, cut=None, secrets=KEYS)

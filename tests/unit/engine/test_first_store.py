@@ -593,6 +593,7 @@ def test_a_command_that_is_killed_goes_on_when_it_is_called_again(tmp_path):
     assert any(found), "no kill came while it wrote"
 
 
+@pytest.mark.system
 def test_a_disk_that_is_full_is_named_and_the_old_version_can_go_on(tmp_path):
     """A small disk has the old files, and no room for the new ones."""
     disk = tmp_path / "disk"

@@ -140,6 +140,7 @@ def test_ctrl_c_at_any_line_of_a_close_does_not_keep_the_next_one_from_ending(at
     assert len(core.closed_with) == 1
 
 
+@pytest.mark.system
 def test_a_signal_handler_may_close_what_its_thread_is_closing_wherever_it_is():
     closing = []
 

@@ -91,6 +91,7 @@ def test_entries_that_came_together_are_kept_and_dropped_one_by_one(payloads, co
         assert message.entries == tuple(sent)
 
 
+@pytest.mark.system
 @given(messages(), st.data())
 def test_neither_a_part_nor_more_decodes(message: Message, data: st.DataObject) -> None:
     encoded = encode_message(message)

@@ -10,6 +10,7 @@ from tests.harness.speed import took_less
 from tests.unit.net.network import connected, endpoint, pump_idle, pump_until
 
 
+@pytest.mark.system
 @own_names
 def test_a_name_need_not_exist_yet_and_every_address_of_it_is_tried(names: Names) -> None:
     one, two = endpoint(1), endpoint(2, address="127.0.0.7")
@@ -36,6 +37,7 @@ def test_a_name_is_looked_up_at_every_dial(names: Names) -> None:
     pump_until(lambda: connected(one, two), one, two)
 
 
+@pytest.mark.system
 @own_names
 def test_a_peer_is_not_lost_with_its_name(names: Names) -> None:
     names.set({"two.test": "127.0.0.5"})

@@ -165,6 +165,7 @@ class Model:
         self.disk: list[int] = []
 
 
+@pytest.mark.system
 @given(st.data())
 def test_stable_is_never_ahead_of_what_the_disk_really_holds(data: st.DataObject) -> None:
     """Leaders of growing terms overwrite the tail while writes are in flight and are acknowledged late, in order."""

@@ -14,6 +14,7 @@ SEEDS = range(1, 25)
 STEPS = 6000
 
 
+@pytest.mark.system(keep=4)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_members_change_and_nothing_breaks(seed: int) -> None:
     world = World(seed)

@@ -134,7 +134,7 @@ def set_request(rng: random.Random) -> list[bytes]:
 UNORDERED = {b"HGETALL", b"HKEYS", b"HVALS", b"SMEMBERS", b"SINTER", b"SUNION", b"SDIFF"}
 
 
-@pytest.mark.system(keep=6)
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize("request_of", [list_request, hash_request, set_request], ids=["lists", "hashes", "sets"])
 @pytest.mark.parametrize("seed", range(3))
 def test_replies_are_those_of_a_real_server(both: Comparison, request_of, seed: int):

@@ -70,6 +70,7 @@ def payload(reply: bytes) -> bytes:
     return reply.split(b"\r\n", 1)[1][:-2]
 
 
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize("count", [3, 40, 900])
 def test_values_of_every_type_move_both_ways(both: Comparison, count: int):
     shown = fill(both, random.Random(count), count)

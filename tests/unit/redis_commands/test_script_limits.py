@@ -104,6 +104,7 @@ def test_coroutines_go_on_where_they_were_paused(redis: RedisDriver):
     assert redis.pauses > 5
 
 
+@pytest.mark.system
 def test_a_script_hits_its_memory_limit_before_the_machine_runs_out(redis: RedisDriver):
     for script in (
         b"return #('x'):rep(1e9)",

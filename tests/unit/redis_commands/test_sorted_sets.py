@@ -121,7 +121,7 @@ def one_set(rng: random.Random) -> list[bytes]:
     )
 
 
-@pytest.mark.system(keep=2)
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(4))
 def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
     rng = random.Random(seed)

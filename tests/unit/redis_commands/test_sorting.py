@@ -53,7 +53,7 @@ def sort(rng: random.Random) -> list[bytes]:
     )
 
 
-@pytest.mark.system(keep=2)
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(3))
 def test_sort(both: Comparison, seed: int):
     rng = random.Random(seed)

@@ -178,7 +178,7 @@ def groups(rng: random.Random, ids: Ids) -> list[bytes]:
     )
 
 
-@pytest.mark.system(keep=3)
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(6))
 def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
     rng = random.Random(seed)

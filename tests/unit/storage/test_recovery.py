@@ -432,6 +432,7 @@ EDIT = st.tuples(
 )
 
 
+@pytest.mark.system
 @given(edits=st.lists(EDIT, min_size=1, max_size=4))
 @settings(max_examples=300, deadline=None)
 def test_mutated_files_give_typed_errors_or_a_valid_prefix(fuzz_ground, edits):

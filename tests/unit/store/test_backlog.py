@@ -41,7 +41,7 @@ def tidied(store):
     return store
 
 
-@pytest.mark.system(keep=3)
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(12))
 def test_entries_applied_together_lead_to_the_leaders_state_and_leak_nothing(seed):
     entries, states, digests = logged(seed, 300)

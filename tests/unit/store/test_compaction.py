@@ -104,6 +104,7 @@ def test_free_pages_are_returned_without_a_move_and_used_again(size):
     assert group.leader.moved_bytes == 0
 
 
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize(("kind", "size"), [("strings", 200), ("strings", 1104), ("fields", 400), ("members", 200)])
 def test_small_survivors_are_moved_in_steps_and_keep_their_versions(kind, size):
     group = Group()
@@ -146,7 +147,7 @@ def test_values_that_copies_share_stay_shared_and_cause_no_endless_work():
     assert group.follower.bytes_in_use == group.control.bytes_in_use
 
 
-@pytest.mark.system(keep=2)
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(8))
 def test_moves_among_writes_rollbacks_snapshots_and_loads_lose_and_leak_nothing(seed):
     group, rng, snapshots = Group(), random.Random(seed), []

@@ -41,6 +41,7 @@ def loaded(chunks) -> StoreDriver:
     return store
 
 
+@pytest.mark.system(keep=4)
 @pytest.mark.parametrize("seed", range(30))
 def test_a_dump_taken_during_changes_has_the_state_at_the_cut(seed):
     rng = random.Random(seed)

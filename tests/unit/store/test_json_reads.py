@@ -29,6 +29,7 @@ class Echo:
         return key
 
 
+@pytest.mark.system
 @settings(max_examples=1500)
 @given(TEXTS)
 @example(b"-0")

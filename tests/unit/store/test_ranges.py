@@ -47,6 +47,7 @@ def test_a_removal_repeats_its_key_only_for_older_members(line, level):
     assert level == BEFORE_RANGES or line[0] == "S" or leader.logged < 300
 
 
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("kind", "LZX")
 def test_cutting_ranges_gives_the_state_of_single_removals_and_frees_all_memory(kind):
     """`Leader` undoes each evaluation and then applies its entry, so this covers rollbacks too."""
@@ -87,6 +88,7 @@ def test_inserting_beside_one_element_keeps_positions_short(side, pop):
         assert leader(f"{pop} l") == b"%d" % (n - 1)
 
 
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize("kept", [2, 5, 9999])
 @pytest.mark.parametrize("longest_run", [1, 30])
 def test_inserting_ever_deeper_keeps_the_order_and_the_ttl(kept, longest_run):

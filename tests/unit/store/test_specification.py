@@ -164,6 +164,7 @@ def compare_states(both, draw):
     assert plain == [compiled[0], sorted(compiled[1])]
 
 
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize(
     "seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.release) for seed in range(4, 100))]
 )

@@ -13,7 +13,7 @@ from .model import STRING, Model
 HASH = 5
 
 
-@pytest.mark.system(keep=5)
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize("seed", range(25))
 def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
     rng = random.Random(seed)

@@ -134,6 +134,7 @@ def store_time(member: Member) -> int:
     return max(member.clock_ms, member.machine.time_ms)
 
 
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(4))
 def test_an_expired_key_stays_expired_in_a_group(seed):
     ended = 0

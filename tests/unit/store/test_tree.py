@@ -59,6 +59,7 @@ def test_a_key_that_leaves_a_common_prefix_at_any_byte_finds_its_position(size):
             look_around(tree, model, key)
 
 
+@pytest.mark.system(keep=6)
 @pytest.mark.parametrize("style", STYLES, ids=lambda style: style.__name__)
 @pytest.mark.parametrize("seed", range(6))
 def test_every_state_is_what_the_model_says(style, seed):
@@ -140,6 +141,7 @@ def test_every_state_is_what_the_model_says(style, seed):
     assert tree.bytes_in_use == empty, "something was left behind"
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("value_size", [64, 1024])
 def test_readers_see_neither_torn_values_nor_half_a_round(value_size):
     tree, keys, rounds = VersionedMap(), 100, 4000  # more keys than a node has

@@ -324,6 +324,7 @@ def test_changes_keep_their_cursors_among_the_writes_of_a_cache(group):
         assert Watcher(group.machine, version).take() == [one for one in found if one[0] > version]
 
 
+@pytest.mark.system
 def test_a_command_in_another_database_is_seen_if_it_changes_database_0(group):
     watcher = Watcher(group.machine, 0)
     for line in (b"MSET a 1 b 2", b"MOVE a 0", b"COPY b b DB 0", b"SWAPDB 1 2", b"SET c 3", b"FLUSHDB"):
