@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import secrets
 import shutil
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+
+ELLIPTIC = ("ec", "ec_paramgen_curve:P-256")
 
 
 @dataclass(frozen=True)
@@ -26,21 +29,30 @@ class Authority:
         self.directory.mkdir(parents=True, exist_ok=True)
         self.certificate = str(directory / f"{name}.crt")
         self._key = str(directory / f"{name}.key")
-        openssl(
-            *("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"),
-            *("-subj", f"/CN={name}", "-keyout", self._key, "-out", self.certificate),
-            *("-addext", "basicConstraints=critical,CA:TRUE", "-addext", "keyUsage=critical,keyCertSign,cRLSign"),
+        extensions = ("basicConstraints=critical,CA:TRUE", "keyUsage=critical,keyCertSign,cRLSign")
+        self._make(name, ELLIPTIC, ("-signkey", self._key), extensions)
+
+    def issue(self, name: str = "member", *, kind: tuple[str, ...] = ELLIPTIC) -> Certificate:
+        """A certificate for this machine's loopback addresses."""
+        signer = ("-CA", self.certificate, "-CAkey", self._key, "-set_serial", str(secrets.randbits(63)))
+        names = "subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1"
+        return self._make(
+            name, kind, signer, (names, "basicConstraints=critical,CA:FALSE", "authorityKeyIdentifier=keyid")
         )
 
-    def issue(self, name: str = "member", *, kind: tuple[str, ...] = ("ec", "ec_paramgen_curve:P-256")) -> Certificate:
-        """A certificate for this machine's loopback addresses."""
-        certificate, key = str(self.directory / f"{name}.crt"), str(self.directory / f"{name}.key")
-        openssl(
-            *("req", "-x509", "-newkey", kind[0], "-pkeyopt", kind[1], "-nodes", "-days", "2", "-subj", f"/CN={name}"),
-            *("-keyout", key, "-out", certificate, "-CA", self.certificate, "-CAkey", self._key),
-            *("-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1"),
-            *("-addext", "basicConstraints=critical,CA:FALSE"),
+    def _make(
+        self, name: str, kind: tuple[str, ...], signer: tuple[str, ...], extensions: tuple[str, ...]
+    ) -> Certificate:
+        """Write a request, and sign it. OpenSSL 1.1.1, which the images for wheels have, cannot do both in one step."""
+        certificate, key, request, listed = (
+            str(self.directory / f"{name}.{end}") for end in ("crt", "key", "csr", "ext")
         )
+        Path(listed).write_text("\n".join([*extensions, "subjectKeyIdentifier=hash\n"]))
+        openssl(
+            *("req", "-new", "-newkey", kind[0], "-pkeyopt", kind[1], "-nodes"),
+            *("-subj", f"/CN={name}", "-keyout", key, "-out", request),
+        )
+        openssl("x509", "-req", "-in", request, *signer, "-days", "2", "-extfile", listed, "-out", certificate)
         return Certificate(certificate, key)
 
 
