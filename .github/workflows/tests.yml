@@ -1,4 +1,4 @@
-# The linters, the quick tests, and the examples on macOS and Windows, for every pull request.
+# For every pull request: the linters, the quick tests, etcd's tests of Raft, two faults, and the examples on other systems.
 name: tests
 
 on:
@@ -19,17 +19,31 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 40
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the version comes from the tags
           persist-credentials: false
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v7
+        with:
+          repository: etcd-io/raft
+          ref: cdfbeed3149e6dd1c7881853d8ed5993ffcd6be2
+          path: build/conformance/etcd-raft
+          persist-credentials: false
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.11"
       # The tests of the Redis commands compare replies with this server's.
       - run: sudo apt-get update -qq && sudo apt-get install -y -qq --no-install-recommends redis-server
       # Without CI, a test whose server or data is missing here is skipped instead of failing.
       - run: env -u CI make lint test
+      # With CI, these fail where they would be skipped.
+      - name: etcd's tests of Raft
+        run: .venv/bin/python -m pytest tests/conformance/test_etcd_raft.py
+      - name: Killed members, and a partition
+        run: >-
+          .venv/bin/python -m pytest
+          tests/faults/test_power_loss.py::test_nothing_acknowledged_is_lost_when_leaders_lose_power
+          'tests/faults/test_partitions.py::test_a_leader_is_cut_off_in_the_minority[proxy]'
 
   examples:
     name: examples on ${{ matrix.os }}, Python ${{ matrix.python }}
@@ -46,11 +60,11 @@ jobs:
       run:
         shell: bash
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the version comes from the tags
           persist-credentials: false
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
       - run: python -m pip wheel --no-deps --wheel-dir wheelhouse .

@@ -3,15 +3,23 @@
 from __future__ import annotations
 
 import os
+import shutil
 from pathlib import Path
 
 import pytest
 from tests.conformance.datadriven import find_files, main, run_file
 
-FOLDER = (
-    Path(os.environ.get("TENURE_CONFORMANCE") or Path(__file__).resolve().parents[3] / "shared" / "conformance")
-    / "etcd-raft"
+ROOT = Path(__file__).resolve().parents[2]
+# Each may have a folder `etcd-raft`: a checkout, or only the files below.
+PLACES = (
+    [Path(named)]
+    if (named := os.environ.get("TENURE_CONFORMANCE"))
+    else [
+        ROOT / "build" / "conformance",
+        ROOT.parent / "shared" / "conformance",
+    ]
 )
+IN_A_CHECKOUT = {"interaction": "testdata", "confchange": "confchange/testdata", "quorum": "quorum/testdata"}
 
 PASSING = {
     "confchange/joint_autoleave.txt",
@@ -44,14 +52,32 @@ PASSING = {
 }
 
 
+def copy_from_checkout(checkout: Path, target: Path) -> Path:
+    """Copy the files of `PASSING` into the folders whose names say how they are run."""
+    for kind, name in (entry.split("/") for entry in PASSING):
+        (target / kind).mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(checkout / IN_A_CHECKOUT[kind] / name, target / kind / name)
+    return target
+
+
 @pytest.fixture(scope="module")
-def folder() -> Path:
-    if not FOLDER.is_dir():
-        message = f"no conformance data in {FOLDER}; set TENURE_CONFORMANCE"
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    found = next(filter(Path.is_dir, (place / "etcd-raft" for place in PLACES)), None)
+    if found is None:
+        message = f"no checkout of etcd-io/raft in {PLACES[0] / 'etcd-raft'}; see docs/internals/running-tests.md"
         if os.environ.get("CI") == "true":
             pytest.fail(message)
         pytest.skip(message)
-    return FOLDER
+    return copy_from_checkout(found, tmp_path_factory.mktemp("etcd-raft")) if (found / "go.mod").exists() else found
+
+
+def test_the_other_files_of_a_checkout_are_ignored(folder: Path, tmp_path: Path) -> None:
+    for kind, place in IN_A_CHECKOUT.items():
+        shutil.copytree(folder / kind, tmp_path / "checkout" / place)
+        (tmp_path / "checkout" / place / "other.txt").write_text("unknown\n----\nok\n")
+    copy = copy_from_checkout(tmp_path / "checkout", tmp_path / "copy")
+    assert {str(path.relative_to(copy)) for path in find_files([copy])} == PASSING
+    assert run_file(copy / "quorum" / "joint_vote.txt").result == "PASS"
 
 
 def test_every_file_is_accounted_for(folder: Path) -> None:
