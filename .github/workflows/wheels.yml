@@ -6,8 +6,8 @@ on:
   workflow_dispatch:
   push:
     tags: ["v*"]
-  pull_request:
-    paths: ["pyproject.toml", "setup.py", "MANIFEST.in", "cython/**", ".github/workflows/wheels.yml"]
+  pull_request: # tests.yml compiles a change in cython/
+    paths: ["pyproject.toml", "setup.py", "MANIFEST.in", ".github/workflows/wheels.yml"]
 
 permissions:
   contents: read
@@ -20,27 +20,47 @@ jobs:
   sdist:
     name: source distribution
     runs-on: ubuntu-24.04
+    timeout-minutes: 10
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the version comes from the tags
           fetch-tags: true
           persist-credentials: false
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.13"
       - name: Build the source distribution
         run: |
           python -m pip install build
           python -m build --sdist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: sdist
           path: dist/*.tar.gz
           if-no-files-found: error
-      - name: Build the wheel without compiled modules, for clients on any system
-        run: TENURE_CLIENT_ONLY=1 python -m pip wheel --no-deps --wheel-dir wheelhouse dist/*.tar.gz
-      - uses: actions/upload-artifact@v4
+
+  client:
+    name: the wheel without compiled modules
+    needs: sdist
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          name: sdist
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.13"
+      - name: Build the wheel
+        run: TENURE_CLIENT_ONLY=1 python -m pip wheel --no-deps --wheel-dir wheelhouse tenure-*.tar.gz
+      - name: Run the examples with it
+        run: |
+          python -m pip install wheelhouse/*.whl django fastapi httpx pytest uvicorn
+          mkdir source
+          tar --extract --gzip --strip-components=1 --directory source --file tenure-*.tar.gz
+          python source/tests/laptop.py
+      - uses: actions/upload-artifact@v7
         with:
           name: wheel-client
           path: wheelhouse/*.whl
@@ -50,6 +70,7 @@ jobs:
     name: ${{ matrix.build }} ${{ matrix.libc }} ${{ matrix.arch }}
     needs: sdist
     runs-on: ${{ matrix.arch == 'aarch64' && 'ubuntu-24.04-arm' || 'ubuntu-24.04' }}
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
@@ -60,7 +81,7 @@ jobs:
           - build: cp312 # one wheel for all of these
             interpreters: "cp{312,313,314,315}"
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: sdist
       - name: Unpack the source distribution
@@ -74,21 +95,46 @@ jobs:
         env: # the other settings are in pyproject.toml
           CIBW_BUILD: ${{ matrix.interpreters || matrix.build }}-${{ matrix.libc }}_${{ matrix.arch }}
           CIBW_ARCHS: ${{ matrix.arch }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: wheel-${{ matrix.build }}-${{ matrix.libc }}-${{ matrix.arch }}
           path: wheelhouse/*.whl
           if-no-files-found: error
 
-  publish:
-    if: startsWith(github.ref, 'refs/tags/v')
-    needs: [sdist, wheels]
+  # A job uploads its wheel only after its tests have passed. So one job that fails withholds only its own wheel.
+  release:
+    name: attach to the release on GitHub
+    if: ${{ !cancelled() && startsWith(github.ref, 'refs/tags/v') && needs.sdist.result == 'success' }}
+    needs: [sdist, client, wheels]
     runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          path: dist
+          merge-multiple: true
+      - name: Create the release if it does not exist, and attach the files
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          gh release view "$GITHUB_REF_NAME" >/dev/null ||
+            gh release create "$GITHUB_REF_NAME" --verify-tag --notes "CHANGELOG.md has the changes."
+          gh release upload "$GITHUB_REF_NAME" dist/* --clobber
+
+  publish:
+    name: publish on PyPI
+    if: startsWith(github.ref, 'refs/tags/v')
+    needs: [sdist, client, wheels]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
     environment: release
     permissions:
       id-token: write # trusted publishing: no password is kept anywhere
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           path: dist
           merge-multiple: true

@@ -12,6 +12,7 @@ import sys
 import tarfile
 
 import pytest
+import yaml
 from packaging.requirements import Requirement
 from tests.harness.compiled_sources import ROOT
 from tests.wheels import settings, shell_command
@@ -22,10 +23,29 @@ LINK = ROOT / "wheels.yml"
 pytestmark = pytest.mark.skipif((ROOT / "PKG-INFO").exists(), reason="a source distribution carries no workflows")
 
 
+def jobs_of(workflow):
+    return yaml.safe_load(workflow.read_text())["jobs"]
+
+
 def test_the_top_level_name_is_a_relative_link_to_the_real_file():
     assert not WORKFLOW.is_symlink()
     assert LINK.is_symlink()
     assert str(LINK.readlink()) == ".github/workflows/wheels.yml"
+
+
+def test_every_job_of_every_workflow_has_a_time_limit():
+    jobs = {f"{path.name}: {name}": job for path in WORKFLOW.parent.iterdir() for name, job in jobs_of(path).items()}
+    assert len(jobs) > 5
+    assert [name for name, job in jobs.items() if "timeout-minutes" not in job] == []
+
+
+def test_github_gets_the_wheels_that_have_passed_and_pypi_only_a_whole_set():
+    jobs = jobs_of(WORKFLOW)
+    builders = {name for name, job in jobs.items() if "upload-artifact" in str(job["steps"])}
+    assert set(jobs["release"]["needs"]) == set(jobs["publish"]["needs"]) == builders
+    # Without a function of the status in its condition, a job runs only if all that it needs have succeeded.
+    assert "!cancelled()" in jobs["release"]["if"]
+    assert not re.search(r"(always|cancelled|failure)\(", jobs["publish"]["if"])
 
 
 def test_an_archive_of_a_tag_knows_its_version(tmp_path):
