@@ -80,10 +80,16 @@ stable-abi: build
 reference: build $(TOOLS)
 	$(BIN)/python -m tests.integration.docs.reference
 
-# The manual as a site with search, in build/docs. A broken link fails it. It compiles nothing.
+# The manual as a site with search, in build/docs. A broken link fails it. It neither compiles nor installs tenure.
 .PHONY: docs
-docs: $(TOOLS)
+docs: $(VENV)/docs
 	NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs build
+
+$(VENV)/docs: pyproject.toml
+	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	$(BIN)/python -m pip install --quiet --upgrade 'pip>=25.1'
+	$(BIN)/python -m pip install --quiet --prefer-binary --group docs
+	touch $@
 
 # Half an hour under load: flat memory and descriptors, or exit status 1.
 .PHONY: soak

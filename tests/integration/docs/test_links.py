@@ -55,3 +55,13 @@ def test_the_list_of_pages_has_the_groups_and_the_order_of_the_site(name: str) -
     listing = text[text.index("**Start") : text.index("**Develop tenure")]
     assert re.findall(r"\*\*([\w ]+):?\*\*|\]\((?:docs/)?([a-z-]+\.md)\)", listing) == in_site
     assert {"index.md", *(page for _, page in in_site if page)} == {page.name for page in ROOT.glob("docs/*.md")}
+
+
+@pytest.mark.parametrize("page", sorted(ROOT.glob("docs/reference/*.md")), ids=lambda page: page.name)
+def test_a_page_of_the_reference_says_what_it_covers_and_names_its_source(page: Path) -> None:
+    """In the repository, the rest of such a page is only a list of directives."""
+    _, subject, source, *_ = page.read_text(encoding="utf-8").split("\n\n")
+    folder, *files = re.findall(r"`(.*?)`", source)
+    assert subject.endswith(".")
+    assert files
+    assert [name for name in files if not (ROOT / folder / name).exists()] == []
