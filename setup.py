@@ -273,6 +273,13 @@ def translate(modules: list[Extension]) -> None:
         module.sources = result.sources
 
 
+def page_for_pypi() -> str:
+    """The README without its pictures, links and list of pages. They are relative, and would lead nowhere on PyPI."""
+    page = Path("README.md").read_text("utf-8").partition("\n## Manual\n")[0]
+    page = re.sub(r"!?\[([^]]*)\]\((?!https://)[^)]*\)", r"\1", page)
+    return f"{page}\n## Manual\n\nThe source distribution has the manual, in `docs/`.\n"
+
+
 class Tenure(Distribution):
     """Tells the package its version, whatever is built of it."""
 
@@ -407,6 +414,8 @@ if __name__ == "__main__":
     sources = {} if CLIENT_ONLY else module_sources()
     setup(
         distclass=Tenure,
+        long_description=page_for_pypi(),
+        long_description_content_type="text/markdown",
         cmdclass={"bdist_wheel": BDistWheel, "build_ext": BuildExt, "build_py": BuildPy},
         ext_modules=[extension(name, source) for name, source in sources.items() if is_chosen(name)],
         options={"bdist_wheel": {"py_limited_api": ABI3_TAG}} if ABI3 else {},

@@ -87,6 +87,15 @@ def test_the_source_distribution_has_what_a_build_and_a_test_run_need(distributi
     assert {name for name in names if name.endswith((".so", ".cpp", ".pyc")) or name.startswith("build/")} == drivers
 
 
+def test_the_page_on_pypi_has_the_readme_and_no_relative_link(distributions):
+    with zipfile.ZipFile(distributions[1]) as archive:
+        (name,) = (name for name in archive.namelist() if name.endswith(".dist-info/METADATA"))
+        headers, _, page = archive.read(name).decode().partition("\n\n")
+    assert "Description-Content-Type: text/markdown" in headers
+    assert 'with tenure.open("first") as store:' in page
+    assert [target for target in re.findall(r"\]\(([^)]*)\)", page) if not target.startswith("https://")] == []
+
+
 def test_the_wheel_works_where_nothing_else_is_installed(installed_python, tmp_path):
     modules = ", ".join(sorted(modules_of_the_product()))
     program = f"import tenure, {modules}; print(tenure.__version__, tenure.__file__)"
