@@ -96,8 +96,8 @@ cdef int raft_ready(Raft* r, Ready* ready) noexcept nogil
 cdef int raft_appended(Raft* r, uint64_t number, int64_t now_ns) noexcept nogil
 cdef int raft_applied(Raft* r, uint64_t index, int64_t now_ns) noexcept nogil
 # Applies a change of membership. The host must call this for every committed entry that `is_change`, in order, before it
-# reports the entry with `raft_applied`; otherwise the member fails with ERR_INVARIANT. On OK, `r.configuration` is that of
-# this entry, or a later one that a snapshot brought. The host then connects to new members (`conf_change_decode` gives
+# reports the entry with `raft_applied`; otherwise the member fails with ERR_INVARIANT. On OK, `r.configuration` has the members
+# after this entry, or later ones from a snapshot. The host then connects to new members (`conf_change_decode` gives
 # their contexts), disconnects from removed ones, and stores the configuration with the next snapshot. ERR_BAD_CHANGE,
 # ERR_ALREADY_JOINT, ERR_NOT_JOINT, ERR_SIMPLE_IN_JOINT, ERR_NEEDS_JOINT, ERR_NO_VOTERS and ERR_TOO_MANY_MEMBERS mean that
 # the change is impossible on every member, and changes nothing; they occur only with `disable_change_validation`.

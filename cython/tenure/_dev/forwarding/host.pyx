@@ -273,7 +273,7 @@ cdef class Host:
     # --------------------------------------------------------------------------------------------------- consensus
 
     def lead(self, uint64_t term, uint64_t first_index) -> None:
-        """Become the leader. `first_index` is that of the term's empty entry."""
+        """Become the leader. `first_index` is the index of the term's empty entry."""
         self.follow(term, self.id)
         self.raft.raft.role = LEADER
         self.raft.raft.own_term_index = self.raft.last_index = first_index

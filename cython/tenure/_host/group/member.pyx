@@ -51,8 +51,8 @@ from tenure._storage.compiled cimport StorageError, Wal, wal_error
 
 cdef enum:
     MAX_PENDING_READS = 131072      # the most unanswered quorum reads, for all callers of this member together
-    # A read that takes longer than the default timeout of a call does not show that the member has caught up: under load,
-    # the log has grown meanwhile.
+    # A member has caught up once it answers a quorum read within these five seconds. A slower read proves too little: the
+    # member has applied the log as it was when the read began, and under load the log has grown since.
     TIMELY_READ_NS = 5000000000
 
 
