@@ -107,7 +107,10 @@ class Backend(ABC):
 
     @abstractmethod
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """Close the backend. The arguments are those of `Store.close`. Calling this again is harmless."""
+        """Close the backend. Calling this again is harmless.
+
+        With `graceful`, accepted writes may finish, and a leader hands over. After `timeout`, the stop is forced.
+        """
 
     async def close_async(self) -> None:
         """Like `close`, without blocking the event loop."""

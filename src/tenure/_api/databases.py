@@ -76,7 +76,7 @@ class Database:
         return value
 
     def get_many(self, keys: list[bytes], max_age_s: float | None) -> list[bytes | None]:
-        """Return the values of `keys` at one instant, with None for a missing key. `max_age_s` is as for `get`."""
+        """Return the values of `keys` at one instant, up to `max_age_s` seconds ago, with None for a missing key."""
         if not keys:
             return []
         if max_age_s and (state := self._recent(max_age_s)) is not None:

@@ -2,7 +2,7 @@
 
 A read first makes sure that the local copy of the store is up to date, by a read lease or else by asking a quorum. Then
 the read looks the key up. Under a lease both steps are one compiled call; `key_reads` has all other reads. The blocking
-`get`, `exists` and `ttl` are those of `LeaseReads`.
+`get`, `exists` and `ttl` are not here: `KeyValue` inherits them from the compiled class `LeaseReads`.
 
 A key may have a TTL. Once a read has reported it as expired, no read on any member shows it again, whatever their
 clocks do. Around the moment of expiry, a read asks the leader.

@@ -202,7 +202,7 @@ def compare(port: int, processes: Sequence[int], peer: Server, load: Load) -> It
     """SET and GET of the leader at `port` against the stand-alone server, in turn.
 
     SET comes first and fills both. A single GET costs the client more than either server, so its rate says little
-    about them. A further row has the processor time of the servers; `processes` are those of all members.
+    about them. A further row has the processor time of the servers; `processes` has the pids of all members.
     """
     for command, pipeline, floor in (("set", 16, None), ("set", 1, None), ("get", 1, 0.9), ("get", 16, 0.6)):
         requests = load.requests if pipeline == 1 else load.pipelined_requests

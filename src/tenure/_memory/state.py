@@ -23,7 +23,7 @@ JOURNAL_BYTES = 16 << 20
 
 
 class Item(NamedTuple):
-    """What a key has. `version` is that of its last change."""
+    """A key's value and expiry, and the store's version at the key's last change."""
 
     value: bytes
     expiry_ms: int

@@ -389,7 +389,10 @@ class Links:
         *,
         keeper: bool | None,
     ) -> Link:
-        """Return the link of a directory, for one more store. `keeper` is that of `tenure.open`."""
+        """Return the link of a directory, for one more store.
+
+        `keeper` says whether the member runs in a process of its own from the start. None: only for a server's worker.
+        """
         ending.watch_sigterm()
         with self.lock:
             link = self._links.get(directory.identity)

@@ -17,7 +17,7 @@ class ShareEngine(NativeEngine):
     """Its directory records the share, and its Redis clients are redirected for the keys of other groups."""
 
     def __init__(self, machine: KeyValueMachine, share: Share, first_map: bytes, **arguments: Any) -> None:
-        """`first_map` is as for `set_map`. The other arguments are those of `NativeEngine`, and must have `redis`."""
+        """`first_map` encodes where the groups are. `arguments` go to `NativeEngine`, and must include `redis`."""
         self._share, self._first_map = share, first_map
         super().__init__(machine, **arguments)
 

@@ -81,7 +81,10 @@ class Attributes:
         return data
 
     def load(self, data: bytes, *, must_be_complete: bool = False) -> None:
-        """Replace the state with the result of `dump`. `must_be_complete` is that of `Conversion`."""
+        """Replace the state with the result of `dump`.
+
+        With `must_be_complete`, a new field without a usable default raises `MissingField`, and not just a warning.
+        """
         (values, announced, unreadable), of_class = Reader(self.owner).loads(data, must_be_complete=must_be_complete)
         if self.of_class is not None:
             self.of_class.restore(of_class or {})

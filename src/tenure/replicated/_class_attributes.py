@@ -255,7 +255,7 @@ class ClassAttributes:
         )
 
     def changed(self, between_frames: Callable[[], None] | None) -> Stored:
-        """Return the attributes that are state. `between_frames` is that of `Writer`."""
+        """Return the attributes that are state. `between_frames` is called after each frame of their pickles."""
         stored: Stored = {}
         for (cls, name), now in self._replicable_changes(between_frames):
             is_added = cls is type(self._owner) and self._initial.get((cls, name), ABSENT) is ABSENT

@@ -42,7 +42,7 @@ def field_counters(classes: Iterable[type], root: type, known: Iterable[object])
 
 
 def counters_behind(value: Any, root: type, depth: int = 0) -> Iterator[object]:
-    """Like `Reach`, it runs no code of the user."""
+    """Yield the counters that a factory is or refers to. The factory is not called, since that would count."""
     if (counter := counter_of(value)) is not None:
         yield counter
     elif depth < MAX_DEPTH:

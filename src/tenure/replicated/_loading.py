@@ -36,7 +36,10 @@ globals()["__builtins__"] = {**vars(builtins), "__import__": imported_module}
 
 
 def loads(data: bytes, owner: object = None, waits_for_imports: Callable[[], bool] | None = None) -> Any:
-    """Return the value of a pickle. The other arguments are those of `Reader`."""
+    """Return the value of a pickle, in which `owner` takes the place of the user's object.
+
+    While `waits_for_imports()` is true, a class is used only after its module is imported to the end.
+    """
     try:
         if len(data) < LARGE_BYTES:
             if NAMES_A_CLASS not in data:

@@ -51,7 +51,10 @@ class Reader:
         self._layouts: dict[ClassName, Layout] | None = None  # None: no class lacks its layout
 
     def loads(self, data: bytes, *, must_be_complete: bool = False) -> tuple[Any, Any]:
-        """Return the value, and the class attributes or None. `must_be_complete` is that of `Conversion`."""
+        """Return the value, and the class attributes or None.
+
+        With `must_be_complete`, a new field without a usable default raises `MissingField`, and not just a warning.
+        """
         more, conversions = appendix_of(data), {}
         layouts, unfilled = more.get(FIELDS, {}), more.get(UNFILLED)
         for name, stored in layouts.items():

@@ -80,7 +80,8 @@ GUARDS: dict[str, int] = {
     "S19": 59,
 }
 
-# Planted bugs of the host, which show that the checks work. Only the liveness bound can find those that break no rule.
+# Bugs that can be switched on in the simulated host, to show that the checks find them. Some break no invariant and
+# only stall the group. They are found because a run fails if no operation succeeds for too long.
 PLANTED: dict[str, int] = {
     "lost-wakeup": 40,
     "lease-by-progress": 57,

@@ -40,7 +40,7 @@ class Record:
     In the state "new", `due_ms` is when the schedule was first declared.
 
     `every` and `tz` describe the timetable, which has held since `since_ms`. The fields after those describe the runs
-    that have ended: `succeeded_ms` is the end of the last success or 0, and `duration_ms` is that of the last run.
+    that have ended: `succeeded_ms` is the end of the last success or 0, and `duration_ms` is the last run's length.
     The older release 3757888 writes none of them. `handed_back` counts the attempts of this run that stopped when they
     were asked to. They do not count against the limit of attempts.
     """

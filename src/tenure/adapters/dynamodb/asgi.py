@@ -61,7 +61,10 @@ class Application:
         await Maintenance(self._space).run()
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
-        """Handle one request, or the server's lifespan events. `scope`, `receive` and `send` are those of ASGI."""
+        """Handle one request, or the server's lifespan events.
+
+        `scope` describes the connection, `receive` awaits the server's next event, and `send` passes it a reply.
+        """
         if scope["type"] == "lifespan":
             await self._live(receive, send)
         elif scope["type"] == "http":

@@ -24,9 +24,10 @@ MAX_FILES = 4
 
 
 class ClosingSnapshot(NamedTuple):
-    """`last_index` and `term` are those of the last entry that it includes.
+    """The file with the state that a member had when it closed.
 
-    `fingerprint` is of the code that wrote it.
+    `last_index` and `term` identify the last log entry that the state includes. `fingerprint` is a hash of the code
+    that wrote the file.
     """
 
     last_index: int

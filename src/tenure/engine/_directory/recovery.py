@@ -93,7 +93,10 @@ class Survivor:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Recovered:
-    """The new cluster, and where the old files are kept. `damage` is that of `Survivor`."""
+    """The new cluster, and where the old files are kept.
+
+    `damage` says in sentences which of the old files were damaged, and what is lost by that.
+    """
 
     cluster_id: uuid.UUID
     member_id: int

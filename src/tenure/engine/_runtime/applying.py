@@ -173,7 +173,11 @@ class ApplyPump:
         return True
 
     def _apply_calls(self, machine: ObjectMachine, entries: Sequence[Entry], results: list[object]) -> bool:
-        """The rest of `_apply` for a replicated object. It is one loop, since a small call costs less than a frame."""
+        """Apply the calls of a replicated object one by one, and put their answers into `results`.
+
+        Returns False if the engine stopped while a reader held the object. All steps are in one loop, because calling a
+        helper for each entry would cost more than a small command does.
+        """
         edge, guard, history, readers = self._edge, self._guard, self._history, self._guard.waiting
         first, begin_call, limit_ns, next_hash_index = entries[0][0], edge.begin_call, self._limit_ns, 0
         is_checked = (fallback := self._start.fallback) is not None and first <= fallback.closed.last_index

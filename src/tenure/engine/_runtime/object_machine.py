@@ -38,7 +38,11 @@ class ObjectMachine(ABC):
 
     @abstractmethod
     def open(self, reach: Reach | None, member_id: int) -> None:
-        """An engine begins to use the machine. `reach` is None if the walk has failed."""
+        """Prepare the machine for an engine, before its state is loaded.
+
+        `reach` has the user's classes that the object's code refers to, and the names that this code assigns to. It is
+        None if the code could not be inspected.
+        """
 
     @abstractmethod
     def close(self) -> None:

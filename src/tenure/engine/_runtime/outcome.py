@@ -246,7 +246,7 @@ class Outcomes:
     ) -> TenureError:
         """Return the error for a call that failed with `code`. `leader` is 0 if unknown.
 
-        `index` and `value` are those of the outcome of a write.
+        For a write, `index` is its position in the log, and `value` describes the machine's refusal or exception.
         """
         match code:
             case Code.REFUSED:
@@ -395,7 +395,10 @@ def directory_removed(_: Mapping[str, int]) -> MemberFailed:
 
 
 def state_diverged(gauges: Mapping[str, int], exception: tuple[int, str] = (0, "")) -> StateDiverged:
-    """The error of a member whose state differs from the leader's. `exception` is as for `Outcomes.note_exception`."""
+    """The error of a member whose state differs from the leader's.
+
+    `exception` has the index of the last command that raised an exception here, and a description of that exception.
+    """
     index, own, leader = (gauges.get(name, 0) for name in ("diverged_index", "diverged_hash", "leader_hash"))
     if own == leader:
         last = max(index, gauges.get("last_index", 0))

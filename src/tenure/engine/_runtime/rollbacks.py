@@ -47,7 +47,7 @@ class Rollbacks:
     def __init__(
         self, machine: CheckedMachine, note_exception: Callable[[int, str], None], *, member: int, skip_up_to: int
     ) -> None:
-        """`note_exception` is that of `Outcomes`."""
+        """`note_exception` takes a failed command's index and exception, for the error if the member stops there."""
         self._machine = machine
         self._note_exception = note_exception
         self._member = member
