@@ -121,6 +121,13 @@ spec:
             - {name: peer, containerPort: 7101}
             - {name: redis, containerPort: 6379}
             - {name: admin, containerPort: 7201}
+          # Started: it has loaded its data, and only then opens the admin port. That takes minutes for some gigabytes, so a start
+          # may take half an hour. The other probes wait for this one.
+          startupProbe:
+            httpGet: {path: /status, port: admin, scheme: HTTPS}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 900
           # Ready: it has caught up and can serve. Only then clients are sent here, and the next pod is updated.
           readinessProbe:
             httpGet: {path: /health, port: admin, scheme: HTTPS}

@@ -88,6 +88,13 @@ def test_the_manifest_agrees_with_itself() -> None:
     assert template["spec"]["terminationGracePeriodSeconds"] > 10
 
 
+def test_a_pod_has_time_to_load_its_data_and_needs_no_majority_to_count_as_started() -> None:
+    (container,) = manifest()["StatefulSet/tenure"]["spec"]["template"]["spec"]["containers"]
+    startup = container["startupProbe"]
+    assert startup["periodSeconds"] * startup["failureThreshold"] >= 600
+    assert startup["httpGet"] == container["livenessProbe"]["httpGet"] != container["readinessProbe"]["httpGet"]
+
+
 def lines_of(text: str, start: str) -> list[str]:
     """The commands in a text that begin with one of these program names."""
     return [line.strip("#$ \n") for line in text.splitlines() if line.strip("#$ ").startswith(start)]
