@@ -25,7 +25,7 @@ from tests.harness.waiting import HANG_S
 from tests.integration.services.runs import run_here
 
 import tenure._redis.commands.compiled
-import tenure._redis.connections.local.session
+import tenure._redis.connections.local.compiled
 from tenure import errors
 from tenure._observation.families import text_of
 from tenure._observation.metrics import process_metrics, store_metrics
