@@ -126,7 +126,7 @@ microbenchmarks: build
 	mkdir -p build/microbenchmarks
 	$(BIN)/python -m pytest benchmarks/test_cluster.py benchmarks/test_leases.py --quiet \
 		--benchmark-json build/microbenchmarks/reads.json \
-		--benchmark-columns median,iqr,min,rounds --benchmark-sort mean --benchmark-name short $(PYTEST_ARGS)
+		--benchmark-sort mean --benchmark-name short $(PYTEST_ARGS)
 
 # Measures the manual's main figures again, on a quiet machine, and puts them into its tables and plots and into the README.
 # failover.py exits with 1 if it misses a goal, which is no reason to drop its figures.

@@ -1,7 +1,8 @@
 """What the microbenchmarks add to pytest-benchmark: ratios of any size, a confidence interval, and a plot.
 
 With `--benchmark-json FILE.json`, the cases that use the fixture `plotted` are drawn into FILE.png. The marks of the
-plot are in each case's `extra_info`.
+plot are in each case's `extra_info`. The file has the time of each round only with `--benchmark-save-data`, since those
+take many megabytes.
 
 No case judges a time, so none fails on a busy machine. A case is skipped if its cluster stalls or loses its leader.
 """
@@ -11,6 +12,7 @@ from __future__ import annotations
 import sys
 from functools import partial
 from pathlib import Path
+from statistics import median
 
 import pytest
 import pytest_benchmark.table
@@ -27,6 +29,10 @@ CAPTION = (
     "A lease read checks the lease, and ReadIndex asks a majority. A get does one of them, and looks up a key.\n"
     "Each sample is a single call, and includes {clock} for reading the clock."
 )
+COLUMNS = ("median", "iqr", "rounds")  # all ten would make a table 250 characters wide
+WHY_RATIOS_DIFFER = (
+    "The table's ratios differ, because pytest-benchmark adds its own overhead to each call, and does not alternate."
+)
 MAX_SINGLE_CALLS = 100_000
 SHAPES = pytest.StashKey[list[Shape]]()
 SENTENCES = pytest.StashKey[list[str]]()
@@ -38,9 +44,12 @@ def ratio_text(baseline: float, value: float, width: int) -> str:
     return (f" ({times(abs(value / baseline))})" if width and baseline else "").ljust(width)
 
 
+@pytest.hookimpl(tryfirst=True)  # before pytest-benchmark reads its options
 def pytest_configure(config: pytest.Config) -> None:
     config.stash[SHAPES], config.stash[SENTENCES] = [], []
     pytest_benchmark.table.compute_baseline_scale = ratio_text
+    if not any(str(argument).startswith("--benchmark-columns") for argument in config.invocation_params.args):
+        config.option.benchmark_columns = list(COLUMNS)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -73,7 +82,8 @@ def report_saving(benchmark, request):
         benchmark.extra_info |= {"ratio": ratio, "ratio_low": low, "ratio_high": high, "ratio_rounds": len(rounds)}
         request.config.stash[SENTENCES].append(
             f"ReadIndex takes {times(ratio)} times as long as a lease read ({distributions.CONFIDENCE:.0%} confidence "
-            f"interval: {times(low)} to {times(high)}, from {len(rounds)} alternating rounds)."
+            f"interval: {times(low)} to {times(high)}).\nThat is from {len(rounds)} alternating rounds, in which a "
+            f"lease read took {spoken(median(lease for lease, _ in rounds))}.\n{WHY_RATIOS_DIFFER}"
         )
 
     return report
@@ -96,7 +106,10 @@ def plotted(benchmark, request):
     return measure
 
 
-def pytest_benchmark_update_json(config: pytest.Config) -> None:
+def pytest_benchmark_update_json(config: pytest.Config, output_json: dict) -> None:
+    if not config.getoption("benchmark_save_data"):
+        for case in output_json["benchmarks"]:
+            case["stats"].pop("data", None)
     if (shapes := config.stash[SHAPES]) and (file := config.getoption("benchmark_json")):
         import distributions
 

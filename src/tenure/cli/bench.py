@@ -124,6 +124,8 @@ def bench(
             write_json(console, [finding.as_dict() for finding in findings], json_file)
         if plot_directory is not None:
             draw(console, report, plot_directory, goals=goals or strict)
+    if short and not chosen:  # the other suites have one length
+        console.print("These figures are rough, since --short takes only a few samples.")
     if strict and any(finding.floor_met is False for finding in findings):
         sys.exit(EXIT_FAILED)
 

@@ -64,6 +64,10 @@ def test_it_ends_in_time(short_run):
     took_less(short_run[2], 45)
 
 
+def test_a_short_run_ends_by_saying_that_it_is_rough(short_run):
+    assert short_run[1].stdout.splitlines()[-1].startswith("These figures are rough")
+
+
 def test_every_finding_has_the_promised_shape(findings):
     for finding in findings:
         assert finding.keys() >= FIELDS

@@ -40,6 +40,10 @@ def short_run(tmp_path_factory):
     return folder, done.stdout, json.loads((folder / "found.json").read_text())
 
 
+def test_a_short_run_ends_by_saying_that_it_is_rough(short_run):
+    assert short_run[1].splitlines()[-1].startswith("These figures are rough")
+
+
 def test_every_call_is_measured_under_every_load_and_delay(short_run):
     rows = short_run[2]["rows"]
     assert {row["call"] for row in rows} == {"get", "Redis GET", "Lua script", "GetItem"}

@@ -114,11 +114,24 @@ def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):
     saving = cases[by_quorum[0]]["extra_info"]
     assert 1 < saving["ratio_low"] <= saving["ratio"] <= saving["ratio_high"]
     assert re.search(r"ReadIndex takes [\d,.]+ times as long as a lease read \(95% confidence interval", printed)
+    assert "The table's ratios differ, because" in printed
     assert ">1000" not in printed
+    tables = printed[printed.rindex("\n", 0, printed.index(" benchmark '")) :]
+    assert [line for line in tables.splitlines() if len(line) > 120] == []
+    assert [name for name, stats in saved.items() if "data" in stats] == [], "the file would grow with the rounds"
     delayed = cases["test_delayed[Lua script-10ms-read_index]"]
     assert delayed["stats"]["iterations"] == 1
     assert delayed["extra_info"]["quorum_rounds_per_read"] > 0
     assert min(delayed["extra_info"]["p50_ns"], delayed["extra_info"]["round_trip_ns"]) > 20e6
+
+
+def test_the_microbenchmarks_give_other_columns_and_every_round_on_request(tmp_path):
+    arguments = ["--benchmark-columns=max", "--benchmark-save-data", "--benchmark-json=reads.json"]
+    arguments += ["--benchmark-max-time=0.001", "-p", "no:cacheprovider"]
+    printed = run("-m", "pytest", FOLDER / "test_fence.py", *arguments, cwd=tmp_path)
+    assert re.search(r"^Name \(time in \w+\) +Max *$", printed, re.MULTILINE)
+    stats = json.loads((tmp_path / "reads.json").read_text())["benchmarks"][0]["stats"]
+    assert len(stats["data"]) == stats["rounds"]
 
 
 @pytest.mark.figures
