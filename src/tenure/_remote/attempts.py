@@ -74,6 +74,7 @@ class Attempts:
     _untrusted: frozenset[Member] = frozenset()
     _distrust: BaseException | None = None
     _has_reached_one = False
+    _was_held_up = False  # a member has refused the request for now, or has left it unanswered
 
     def __init__(self, kind: Kind, arguments: Sequence[bytes], timeout_s: float) -> None:
         self.kind = kind
@@ -102,6 +103,7 @@ class Attempts:
         text = str(cause) if isinstance(cause, ReplyError) else None
         self._error = cause
         self._has_reached_one |= not is_unsent
+        self._was_held_up |= text is not None or (not is_unsent and isinstance(cause, TimeoutError))
         if isinstance(cause, ssl.SSLCertVerificationError):
             self._distrust = cause
             self._untrusted |= {member}
@@ -148,7 +150,7 @@ class Attempts:
         raise Closed(CLOSED)
 
     def overdue(self, diagnosis: str) -> Exception:
-        """Return the error for a call whose deadline has passed. `diagnosis` is appended to the message."""
+        """Return the error for a call whose deadline has passed. `diagnosis` is a member's explanation, or empty."""
         error: Exception
         if self.is_unknown:
             error = OutcomeUnknown(f"no outcome before the deadline: {ANY_OUTCOME}{diagnosis}")
@@ -156,7 +158,8 @@ class Attempts:
             error = not_trusted(self._distrust)
         else:
             last = "" if self._error is None else f"; the last attempt ended with: {self._error}"
-            error = Timeout(f"no member could be reached in time{last}{diagnosis}")
+            what = "could serve the call" if self._was_held_up or diagnosis else "could be reached"
+            error = Timeout(f"no member {what} in time{last}{diagnosis}")
         error.__cause__ = self._error
         return error
 

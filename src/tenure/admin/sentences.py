@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from tenure.engine._network.peer_errors import PEER_ERRORS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable
 
 __all__: list[str] = []
 
@@ -112,6 +112,38 @@ def notice_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
         for one in report.get("notices", ()):
             found.setdefault(one["message"], []).append(report["member_id"])
     return [f"{', '.join(map(str, by))}: {message}" for message, by in found.items()]
+
+
+def newest_members(reports: Iterable[dict[str, Any]]) -> dict[str, set[int]]:
+    """Return the ids of one group's members, as the host that has applied most knows them.
+
+    The ids are listed by the cluster's name, since a command may have been given hosts of several clusters.
+    """
+    having = sorted((report for report in reports if report.get("members")), key=applied_index)
+    return {report.get("cluster", ""): set(map(int, report["members"])) for report in having}
+
+
+def is_outside(report: dict[str, Any], members: dict[str, set[int]]) -> bool:
+    """Whether a host that answers is known not to be among the `newest_members`."""
+    ids = members.get(report.get("cluster", ""))
+    return ids is not None and "error" not in report and report["member_id"] not in ids
+
+
+def outside_lines(reports: Collection[dict[str, Any]]) -> list[str]:
+    """A line for each host that runs outside its group, unless a notice says so. The table calls it a follower."""
+    members, noticed = newest_members(reports), set()
+    for report in reports:
+        for one in report.get("notices", ()):
+            if one["code"] in ("outside", "removed") or "does not belong to its group" in one["message"]:
+                noticed.add(report["member_id"])
+            elif "does not belong to the group" in one["message"]:
+                noticed.update(one["members"])
+    return [
+        f"member {report['member_id']} is outside the group, so it follows no leader and does not vote: add it with "
+        "`tenure members add`, or stop it if it was removed"
+        for report in reports
+        if is_outside(report, members) and report["member_id"] not in noticed
+    ]
 
 
 def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:

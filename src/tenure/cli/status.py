@@ -110,6 +110,7 @@ def status(
     from tenure.admin.sentences import (
         job_lines,
         notice_lines,
+        outside_lines,
         problem_lines,
         replacement_lines,
         unreachable_lines,
@@ -147,7 +148,8 @@ def status(
         sentences += [lines(cluster.values()) for cluster in clusters for lines in (job_lines, problem_lines)]
         for group, cluster in by_cluster(reports).items():
             prefix = "" if group is None else f"group {group[1]}: "
-            sentences.append([prefix + line for line in replacement_lines(cluster.values())])
+            of_cluster = (*outside_lines(cluster.values()), *replacement_lines(cluster.values()))
+            sentences.append([prefix + line for line in of_cluster])
         for line in chain(errors, hints, conflict_lines(reports), *sentences):
             console.print(line, markup=False, emoji=False, soft_wrap=True)
     sys.exit(0 if done else 1)

@@ -239,6 +239,8 @@ def test_a_call_that_finds_no_leader_names_the_missing_member(tmp_path, caplog):
         with tenure.open(tmp_path / "2", cluster="shop", member_id=2, members=addresses) as other:
             other.set("k", b"", timeout=HANG_S)
             wait_until(lambda: "over: waiting for member 2" in caplog.text)
+    ended = {record.message for record in caplog.records if getattr(record, "event", "") == "notice_over"}
+    assert "member 1: over: waiting for member 2 to found the group" in ended
     levels = {record.levelname for record in caplog.records if "waiting for member 2" in record.message}
     assert levels == {"WARNING"}, "who hears that it waits hears that it is over"
 

@@ -73,3 +73,11 @@ def test_before_the_first_start_it_names_the_missing_founder(founders, kind, cal
 def test_without_a_majority_it_names_the_unreachable_voters(survivors, kind, call):
     sentence = "cannot reach members 2 and 3, and no call succeeds with fewer than 2 of the 3 voters"
     wait_until(lambda: sentence in message_of(call, survivors[kind]), sentence)
+
+
+@pytest.mark.parametrize("call", ["get", "aio.get"])
+def test_a_client_that_quotes_a_member_does_not_say_that_it_reached_none(survivors, call):
+    def quoting():
+        return "cannot reach members 2 and 3" in (message := message_of(call, survivors["connect"])) and message
+
+    assert wait_until(quoting).startswith("no member could serve the call in time")

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import re
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from tenure._store.machine import KeyValueMachine
 from tenure._version import __version__
 from tenure.engine._directory import version_file
-from tenure.engine._membership.status import Handshake, Other, Report, Situation, notices_of
+from tenure.engine._membership.status import Handshake, Other, Refusal, Report, Situation, notices_of
+from tenure.engine._runtime.events import EVENT_BACKLOG, Leadership
 from tenure.engine._runtime.wall_clock import clock_notices
 
 MEMBER, OTHER = 1, 2
@@ -28,6 +31,28 @@ def test_the_member_to_upgrade_is_named() -> None:
     assert told(Handshake.OLDER).endswith("upgrade member 2")
     assert "runs a newer version" in told(Handshake.NEWER)
     assert told(Handshake.NEWER).endswith("upgrade member 1")
+
+
+def test_the_end_of_any_notice_names_the_problem_without_the_remedy() -> None:
+    plain = Other(0, 0, 0, 0, False, 1, False, False, 0, True)
+    others = [plain._replace(groups=2), plain._replace(other_group=True)]
+    others += [plain._replace(refusal=refusal) for refusal in Refusal]
+    others += [
+        plain._replace(refused_here=why, refused_there=why, alive=alive) for why in Handshake for alive in (False, True)
+    ]
+    found = {}
+    for situation in Situation:
+        found |= notices_of(Report(situation, (), dict(enumerate(others, OTHER))), MEMBER, None)
+    assert {"founds", "outside", "lost_disk", "copied", "refuses", "refused"} <= {notice.code for notice in found}
+    for notice, problem in found.items():
+        assert notice.message.startswith(problem)
+        assert "|" not in notice.message
+        assert not re.search(r"`|\b(add|stop|start|upgrade|compare|keep|see|needs)\b", problem)
+
+
+def test_a_leader_whose_messages_have_waited_names_a_pause_as_a_cause(caplog: pytest.LogCaptureFixture) -> None:
+    Leadership(SimpleNamespace(member_id=MEMBER), None).handle(EVENT_BACKLOG, 0, 1, 0, 0)
+    assert "if members were paused or suspended, there is nothing to do; otherwise check" in caplog.text
 
 
 @pytest.mark.parametrize(("ahead_s", "words"), [(0.5, None), (3.0, "3.0 s ahead of"), (-3600.0, "3600.0 s behind")])

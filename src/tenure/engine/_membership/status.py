@@ -180,14 +180,17 @@ def named(ids: tuple[int, ...]) -> str:
 
 def notices_of(
     report: Report, own: int, address: str | None, remedies: Remedies = CALLS, groups: int = 1
-) -> tuple[Notice, ...]:
-    """Turn a report into notices, this member's own first. `address` and `groups` are this member's."""
-    found = []
+) -> dict[Notice, str]:
+    """Turn a report into notices, this member's own first, each with its message less the remedy.
+
+    `address` and `groups` are this member's.
+    """
+    found = {}
     if (sentence := SITUATIONS.get(report.situation)) is not None:
         about = report.missing or (own,)
         facts = {"own": own, "address": address or "HOST:PORT"}
-        message = sentence.format(missing=named(about), add=remedies.add.format(**facts), **facts)
-        found.append(Notice(report.situation.name.lower(), about, message))
+        message, problem = filled_in(sentence, missing=named(about), add=remedies.add.format(**facts), **facts)
+        found[Notice(report.situation.name.lower(), about, message)] = problem
     for id, other in sorted(report.others.items()):
         if id == STRANGER and other.refused_here == Handshake.MEMBER:
             continue
@@ -195,11 +198,17 @@ def notices_of(
             who = f"member {id}" if id else "an unidentified host"
             add = remedies.add.format(own=id, address="HOST:PORT")
             replace = remedies.replace.format(id=id)
-            message = sentence.format(
-                id=id, own=own, who=who, add=add, replace=replace, ours=groups, theirs=other.groups
+            message, problem = filled_in(
+                sentence, id=id, own=own, who=who, add=add, replace=replace, ours=groups, theirs=other.groups
             )
-            found.append(Notice(code, (id,) if id else (), message))
-    return tuple(found)
+            found[Notice(code, (id,) if id else (), message)] = problem
+    return found
+
+
+def filled_in(sentence: str, **values: object) -> tuple[str, str]:
+    """Return a whole message, and its part before the remedy."""
+    problem, _, remedy = sentence.partition("|")
+    return (problem + remedy).format(**values), problem.format(**values)
 
 
 def objections(other: Other, situation: Situation) -> Iterator[tuple[str, str]]:
@@ -222,91 +231,94 @@ def objections(other: Other, situation: Situation) -> Iterator[tuple[str, str]]:
 
 
 # {own} is this member, {address} where others reach it, {id} the other one; {add} and {replace} are remedies.
+# A | ends the problem. The log leaves out the rest when the notice is over.
 SITUATIONS: Mapping[int, str] = {
     Situation.FOUNDS: (
-        "waiting for {missing} to found the group: the first start needs all members running, with the same list of "
+        "waiting for {missing} to found the group|: the first start needs all members running, with the same list of "
         "members in their settings"
     ),
     Situation.OUTSIDE: (
-        "the group has begun without member {own}, which will not found a second one; add it with {add}"
+        "the group has begun without member {own}, which will not found a second one|; add it with {add}"
     ),
     Situation.LOST_DISK: (
-        "member {own} is a voter, but its directory is empty: it no longer votes, and waits for the leader to add "
+        "member {own} is a voter, but its directory is empty|: it no longer votes, and waits for the leader to add "
         "it as a new member; if there is no leader, start the members that still have their directories, and if "
         "those are too few, see `tenure recover`"
     ),
     Situation.REMOVED: (
-        "member {own} was removed from its group: stop it; to come back it needs an empty directory, an id that "
+        "member {own} was removed from its group|: stop it; to come back it needs an empty directory, an id that "
         "was never used, and all members in its settings or --join"
     ),
     Situation.BEHIND_WORD: (
-        "member {own} once acknowledged more than its directory holds, which was restored from an older copy: it "
+        "member {own} once acknowledged more than its directory holds, which was restored from an older copy|: it "
         "does not vote until a leader has brought it up to date; if the others are too few to elect one, see "
         "`tenure recover`"
     ),
 }
 OTHER_GROUP = (
-    "member {id} belongs to another group of the same name, which was founded separately; the two exchange no data: "
+    "member {id} belongs to another group of the same name, which was founded separately|; the two exchange no data: "
     "keep the one that has your data, and start the members of the other with empty directories, and with all members "
     "in their settings or --join"
 )
 GROUP_COUNT = (
-    "member {id} has groups={theirs} and member {own} has groups={ours}, so they refuse each other: they would look "
+    "member {id} has groups={theirs} and member {own} has groups={ours}, so they refuse each other|: they would look "
     "for a key in different groups; start the one that differs from its cluster with the cluster's number, an empty "
     "directory, and all members in its settings or --join"
 )
 COPIED = (
-    "member {id} refuses this process: another one runs as member {own}, on a copy of its directory; this one waits "
+    "member {id} refuses this process: another one runs as member {own}, on a copy of its directory|; this one waits "
     "until that has ended: stop one of them"
 )
 # What a peer's core answered.
 OBJECTIONS: Mapping[int, str] = {
     Refusal.OTHER_FOUNDERS: (
-        "member {id} has different members in its settings than member {own}: the group is not founded until all have "
-        "the same list"
+        "member {id} has different members in its settings than member {own}|: the group is not founded until all "
+        "have the same list"
     ),
     Refusal.HAS_ENTRIES: "member {id} holds the data of an existing group, so no new group is founded",
     Refusal.LOST_DISK: (
-        "member {id} has lost its disk and does not vote until it is added as a new member; the leader does that "
+        "member {id} has lost its disk and does not vote until it is added as a new member|; the leader does that "
         "automatically if `replace_lost_members` is on, otherwise use {replace}; if too few members are left to "
         "elect a leader, see `tenure recover`"
     ),
     Refusal.BEHIND: (
-        "member {id} runs on an older copy of its directory: it votes again once it has what it had acknowledged"
+        "member {id} runs on an older copy of its directory|: it votes again once it has what it had acknowledged"
     ),
 }
 NOT_LISTED = "member {id} is refused: it is not among the members in the settings of member {own}"
 # Why a handshake was refused.
 REFUSED_HERE: Mapping[int, str] = {
     Handshake.OLDER: (
-        "member {id} is refused: it runs an older version of tenure, whose protocol this one does not speak; upgrade "
+        "member {id} is refused: it runs an older version of tenure, whose protocol this one does not speak|; upgrade "
         "member {id}"
     ),
     Handshake.NEWER: (
-        "member {id} is refused: it runs a newer version of tenure, whose protocol this one does not speak; upgrade "
+        "member {id} is refused: it runs a newer version of tenure, whose protocol this one does not speak|; upgrade "
         "member {own}"
     ),
-    Handshake.CLUSTER: "member {id} is refused: it belongs to another cluster; compare the names in the settings",
+    Handshake.CLUSTER: "member {id} is refused: it belongs to another cluster|; compare the names in the settings",
     Handshake.MEMBER: (
-        "member {id} is refused: it does not belong to the group; add it with {add}; if it was removed, stop it, or "
+        "member {id} is refused: it does not belong to the group|; add it with {add}; if it was removed, stop it, or "
         "give it an id that was never used"
     ),
     Handshake.STALE: "member {id} is refused: it runs on an older copy of its directory, or on a new one",
     Handshake.CREDENTIALS: (
-        "{who} is refused: it does not have the secret or a certificate of this cluster; see `secret_file`"
+        "{who} is refused: it does not have the secret or a certificate of this cluster|; see `secret_file`"
     ),
     Handshake.DUPLICATE: "member {id} is refused: another process runs as that member, on a copy of its directory",
 }
 REFUSED_THERE: Mapping[int, str] = {
     Handshake.VERSION: (
-        "member {id} refuses this one: their versions of tenure have no protocol in common; upgrade the older one"
+        "member {id} refuses this one: their versions of tenure have no protocol in common|; upgrade the older one"
     ),
-    Handshake.CLUSTER: "member {id} refuses this one: it belongs to another cluster; compare the names in the settings",
+    Handshake.CLUSTER: (
+        "member {id} refuses this one: it belongs to another cluster|; compare the names in the settings"
+    ),
     Handshake.CREDENTIALS: (
-        "{who} refuses this one: their secrets or certificates differ, or one of them does not use TLS; see "
+        "{who} refuses this one: their secrets or certificates differ, or one of them does not use TLS|; see "
         "`secret_file`"
     ),
-    Handshake.TARGET: "another member answers at the address of member {id}; compare the addresses in the settings",
+    Handshake.TARGET: "another member answers at the address of member {id}|; compare the addresses in the settings",
     Handshake.MEMBER: "member {id} refuses this one, which does not belong to its group",
 }
 
@@ -326,6 +338,7 @@ class MembershipStatus:
         self.remedies = CALLS
         self.report = NOTHING
         self.notices: tuple[Notice, ...] = ()
+        self._problems: dict[Notice, str] = {}  # each notice's message without its remedy
 
     def diagnosis(self) -> str:
         """Return the known reasons why there is no leader, as a suffix for an error message."""
@@ -396,7 +409,8 @@ class MembershipStatus:
             report = self._without_predecessors(report)
         found = notices_of(report, own, self._address(), self.remedies, 1 + len(self._core.further))
         with self._lock:
-            before, self.notices, self.report = self.notices, found, report
+            before, self._problems = self._problems, found
+            self.notices, self.report = tuple(found), report
         for one in found:
             if one not in before:
                 logger.warning(
@@ -405,11 +419,11 @@ class MembershipStatus:
                     one.message,
                     extra={"event": "notice", "member": own, "notice": one.code, "others": one.members},
                 )
-        for one in before:
+        for one, problem in before.items():
             if all(one.code != other.code or one.members != other.members for other in found):
                 logger.warning(  # the same level as the notice, so that a log shows both or neither
                     "member %d: over: %s",
                     own,
-                    one.message,
+                    problem,
                     extra={"event": "notice_over", "member": own, "notice": one.code, "others": one.members},
                 )

@@ -156,8 +156,9 @@ class Leadership:
             )
         elif kind == EVENT_BACKLOG:
             logger.warning(
-                "member %d%s: its messages have long waited to reach a majority, so leadership was given up; check "
-                "this machine's bandwidth, and the size of the writes",
+                "member %d%s: its messages have long waited to reach a majority, so leadership was given up; if "
+                "members were paused or suspended, there is nothing to do; otherwise check the bandwidth between the "
+                "members, and the size of the writes",
                 member,
                 self._of_group,
                 extra={"event": "backlog", "member": member, "term": term, "group": self._group},
