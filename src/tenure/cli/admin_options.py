@@ -55,20 +55,19 @@ token_option = click.option(
 )
 
 
-def admin_option(*, required: bool = False, meaning: str = ANY_MEMBER) -> Callable[[Decorated], Decorated]:
+def admin_option(*, meaning: str = ANY_MEMBER) -> Callable[[Decorated], Decorated]:
     """The option `--admin`."""
     return click.option(
         "--admin",
         "addresses",
         multiple=True,
-        required=required,
         envvar="TENURE_ADMIN",
         metavar="HOST:PORT",
         help=f"{meaning} [default: $TENURE_ADMIN]",
     )
 
 
-def admin_options(command: Decorated, *, needs_address: bool = True) -> Decorated:
+def admin_options(command: Decorated) -> Decorated:
     """The options by which a command finds a member."""
     for option in (
         click.option("--json", "as_json", is_flag=True, help="Print one JSON object."),
@@ -81,7 +80,7 @@ def admin_options(command: Decorated, *, needs_address: bool = True) -> Decorate
         ),
         token_option,
         ca_option,
-        admin_option(required=needs_address),
+        admin_option(),
     ):
         command = option(command)
     return command

@@ -32,7 +32,7 @@ COMMANDS = {
     "page": ("tenure.cli.page:page", "Serve the page of any store to this machine."),
     "members": ("tenure.cli.members:members", "List, add, replace and remove members of a running cluster."),
     "transfer-leader": ("tenure.cli.leadership:transfer_leader", "Hand leadership to another member."),
-    "snapshot": ("tenure.cli.leadership:snapshot", "Tell a running member to take a snapshot now."),
+    "snapshot": ("tenure.cli.snapshot:snapshot", "Tell one member, or all, to take a snapshot now."),
     "upgrade": ("tenure.cli.upgrade:upgrade", "Convert the directories of members of the first version."),
     "recover": ("tenure.cli.recover:recover", "Found a new cluster from the directory of one member."),
     "backup": ("tenure.cli.backup:backup", "Save the data of a store to a file."),

@@ -43,7 +43,7 @@ VERSION = click.IntRange(0, 2**62)
     metavar="URL",
     help="In place of --admin: a settings file, a store in PostgreSQL, or a local directory. [default: $TENURE_URL]",
 )
-@partial(admin_options, needs_address=False)
+@admin_options
 def backup(
     file: Path,
     *,

@@ -72,7 +72,7 @@ class Endpoints:
 def cluster_options(command: Decorated) -> Decorated:
     """The options of a command that any member of the cluster may be asked for."""
     meaning = "In place of --admin: the cluster's settings file. [default: $TENURE_URL]"
-    return click.option("--url", metavar="FILE", help=meaning)(admin_options(command, needs_address=False))
+    return click.option("--url", metavar="FILE", help=meaning)(admin_options(command))
 
 
 def is_admin_typed() -> bool:
@@ -95,11 +95,18 @@ def endpoints_at(
 
 
 def endpoints_of(
-    addresses: tuple[str, ...], url: str | None, token_file: Path | None, ca: Path | None, *, only_status: bool = False
+    addresses: tuple[str, ...],
+    url: str | None,
+    token_file: Path | None,
+    ca: Path | None,
+    *,
+    only_status: bool = False,
+    spans_groups: bool = False,
 ) -> Endpoints:
     """Return the endpoints that the options and variables name.
 
     `only_status`: the command only asks for the members' status. That needs no token, and may span several groups.
+    `spans_groups`: the command needs the token, but also takes a file with several groups.
     """
     if url is None and addresses:
         return endpoints_at(addresses, token_file, ca)
@@ -114,12 +121,16 @@ def endpoints_of(
     try:
         if not isinstance(location := location_of(url), SettingsFile):
             raise click.UsageError(f"{source} names no settings file. {NO_CLUSTER}")
-        return listed_in(location, read_token(token_file), trust(ca), only_status=only_status)
+        return listed_in(
+            location, read_token(token_file), trust(ca), only_status=only_status, spans_groups=spans_groups
+        )
     except TenureError as error:
         raise click.BadParameter(str(error), param_hint=source) from None
 
 
-def listed_in(file: SettingsFile, token: str | None, tls: ssl.SSLContext | None, *, only_status: bool) -> Endpoints:
+def listed_in(
+    file: SettingsFile, token: str | None, tls: ssl.SSLContext | None, *, only_status: bool, spans_groups: bool
+) -> Endpoints:
     """Return the endpoints of a settings file. Its token and its authority count unless the options have given one."""
     import ssl
 
@@ -131,7 +142,7 @@ def listed_in(file: SettingsFile, token: str | None, tls: ssl.SSLContext | None,
     members = [addresses(id, one) for id, one in sorted(member_tables(table.get("members", {})).items())]
     if not (listed := tuple(dict.fromkeys(one.admin for one in members if one.admin is not None))):
         raise TenureError(f"no member in {file.path} has an `admin` address: add one, or use --admin")
-    if not only_status and any(one.group is not None for one in members):
+    if not (only_status or spans_groups) and any(one.group is not None for one in members):
         raise TenureError(f"{file.path} lists several groups, and this command is for one: use --admin with its member")
     try:
         token = token or admin_token(table)

@@ -1,4 +1,4 @@
-"""`tenure transfer-leader` and `tenure snapshot`: one-off requests to a running member."""
+"""`tenure transfer-leader`: hands leadership to another member."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure.cli.admin_options import admin_options, ask, echo_json
-from tenure.cli.cluster_options import STATUS_TIMEOUT_S, cluster_options, endpoints_at, endpoints_of
+from tenure.cli.admin_options import ask, echo_json
+from tenure.cli.cluster_options import STATUS_TIMEOUT_S, cluster_options, endpoints_of
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from tenure.cli.cluster_options import Endpoints
 
-__all__ = ["snapshot", "transfer_leader"]
+__all__ = ["transfer_leader"]
 
 
 @click.command("transfer-leader")
@@ -69,19 +69,3 @@ def transfer(endpoints: Endpoints, request: dict[str, Any], timeout_s: float) ->
                 hint = f"member {id} is {former} in the settings, so use `tenure transfer-leader {id}`"
                 raise InvalidArgument(f"{error}: {hint}", **error.details) from None
         raise
-
-
-@click.command("snapshot")
-@admin_options
-def snapshot(
-    addresses: tuple[str, ...], token_file: Path | None, ca: Path | None, timeout: float, as_json: bool
-) -> None:
-    """Tell one member to take a snapshot now, so that it can remove the old part of its log."""
-    client = endpoints_at(addresses, token_file, ca).client()
-    answer = ask(lambda: client.post("/v1/snapshot", timeout=timeout), as_json=as_json)
-    if as_json:
-        echo_json(answer)
-    elif "indexes" in answer:
-        click.echo(f"member {answer['member']} has a snapshot of each of its {len(answer['indexes'])} groups")
-    else:
-        click.echo(f"member {answer['member']} has a snapshot at index {answer['index']:,}")

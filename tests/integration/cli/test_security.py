@@ -89,6 +89,9 @@ def test_a_cluster_for_other_machines(serve, tmp_path):
     (dialled := tmp_path / "dialled.toml").write_text(local(file.read_text()))
     told = tenure("members", "list", "--json", "--timeout", "60", "--url", str(dialled))  # it names both files
     assert len(json.loads(told.stdout)["members"]) == 3, told.stderr
+    tenure("status", "--wait", "60", "--url", str(dialled))
+    taken = tenure("snapshot", "--timeout", "60", "--url", str(dialled))
+    assert (taken.returncode, taken.stdout.count("has a snapshot")) == (0, 3), taken.stdout + taken.stderr
     refused = tenure("members", "list", "--admin", admins[0], "--ca", authority.certificate)
     assert "token" in refused.stderr
     plain = tenure("members", "list", "--admin", admins[0])

@@ -114,7 +114,8 @@ def test_a_file_gives_addresses_and_the_token(endpoint, tmp_path, command):
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        ("snapshot", "Missing option '--admin'"),
+        ("snapshot --url {file} --admin 127.0.0.1:1", "either --admin or --url"),
+        ("snapshot --url {folder}", "--url names no settings file"),
         ("transfer-leader", "the member that should hand over: --admin"),
         ("transfer-leader --url {file}", "the member that should hand over: --admin"),
         ("members list --url {file} --admin 127.0.0.1:1", "either --admin or --url"),
@@ -135,7 +136,7 @@ def test_what_does_not_name_the_right_members_is_refused(tmp_path, command, mess
     assert message in done.stderr
 
 
-@pytest.mark.parametrize("command", ["status", "members list", "transfer-leader 2"])
+@pytest.mark.parametrize("command", ["status", "members list", "transfer-leader 2", "snapshot"])
 def test_without_any_name_the_ways_are_listed(command):
     done = tenure(*command.split())
     assert done.exit_code == 2

@@ -1,0 +1,110 @@
+"""`tenure snapshot`: tells one member to take a snapshot, or every member of a settings file's cluster.
+
+The file only leads to the members. They know who has joined since it was written, and who was removed.
+
+Exit codes with a file: 0 every member has a snapshot, 1 one was missed, 2 invalid arguments.
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from tenure.cli.admin_options import EXIT_REFUSED, ask, echo_json
+from tenure.cli.cluster_options import STATUS_TIMEOUT_S, cluster_options, endpoints_of
+from tenure.cli.status import ask_all, error_line
+from tenure.cli.status_of_groups import by_cluster, unasked_leaders
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from tenure.cli.cluster_options import Endpoints
+    from tenure.cli.status_of_groups import Reports
+
+__all__ = ["snapshot"]
+
+ROUTE = "/v1/snapshot"
+NO_ADDRESS = "its admin address is not known: add it to the settings file, or use --admin"
+NO_GROUP = "no admin address of its group is known: add them to the settings file, or use --admin"
+
+
+@click.command("snapshot")
+@cluster_options
+def snapshot(
+    addresses: tuple[str, ...], url: str | None, token_file: Path | None, ca: Path | None, timeout: float, as_json: bool
+) -> None:
+    """Tell members to take a snapshot now, so that they can remove the old part of their logs.
+
+    With --admin, one member takes it. With a settings file, every member does, one after the other. The command then
+    prints a line for each, and exits with 1 if it has missed one.
+    """
+    endpoints = endpoints_of(addresses, url, token_file, ca, spans_groups=True)
+    if not endpoints.are_from_settings:
+        answer = ask(lambda: endpoints.client().post(ROUTE, timeout=timeout), as_json=as_json)
+        if as_json:
+            echo_json(answer)
+        else:
+            click.echo(line_of(answer))
+        return
+    outcomes = []
+    for target in targets_in(ask_all(endpoints.addresses, max(STATUS_TIMEOUT_S, timeout), endpoints.tls)):
+        outcomes.append(target if "error" in target else target | take(endpoints, target["admin"], timeout))
+        if not as_json:
+            click.echo(line_of(outcomes[-1]))
+    if as_json:
+        echo_json({"members": outcomes})
+    if any("error" in one for one in outcomes):
+        sys.exit(EXIT_REFUSED)
+
+
+def targets_in(reports: Reports) -> Iterator[dict[str, Any]]:
+    """Yield each member's id, admin address and group, where known. One that cannot be asked has an `error`."""
+    from tenure.admin.sentences import is_outside, newest_members
+
+    clusters = by_cluster(reports)
+    members = {group: newest_members(cluster.values()) for group, cluster in clusters.items()}
+    # A silent address that no report lists belongs to a removed member, provided that the reports list members.
+    answering = [group for group, cluster in clusters.items() if any("error" not in one for one in cluster.values())]
+    are_members_known = bool(answering) and all(members[group] for group in answering)
+    for group, cluster in clusters.items():
+        of_group = {} if group is None else {"group": group[1]}
+        ids = set[int]().union(*members[group].values())
+        for address, report in cluster.items():
+            id = report.get("member_id")
+            target = of_group | {"member": id, "admin": address}
+            was_removed = are_members_known if id is None else bool(ids) and id not in ids
+            if "error" not in report:
+                if not is_outside(report, members[group]):
+                    yield target
+            elif not was_removed:
+                yield target | {"error": error_line(address, report["error"])}
+        for id in sorted(ids - {report.get("member_id") for report in cluster.values()}):
+            yield of_group | {"member": id, "admin": None, "error": NO_ADDRESS}
+    for group in unasked_leaders(reports):
+        if group is not None:
+            yield {"group": group[1], "member": None, "admin": None, "error": NO_GROUP}
+
+
+def take(endpoints: Endpoints, address: str, timeout_s: float) -> dict[str, Any]:
+    """Return one member's answer, or the `error` that came instead."""
+    from tenure.admin import AdminClient
+
+    try:
+        return AdminClient([address], token=endpoints.token, tls=endpoints.tls).post(ROUTE, timeout=timeout_s)
+    except (TenureError, OSError) as error:
+        return {"error": error_line(address, str(error))}
+
+
+def line_of(outcome: dict[str, Any]) -> str:
+    """Describe a member's answer, or why there is none."""
+    member = "a member" if outcome["member"] is None else f"member {outcome['member']}"
+    who = f"group {outcome['group']}: {member}" if "group" in outcome else member
+    if "error" in outcome:
+        return f"{who} was missed: {outcome['error']}"
+    if "indexes" in outcome:
+        return f"{who} has a snapshot of each of its {len(outcome['indexes'])} groups"
+    return f"{who} has a snapshot at index {outcome['index']:,}"
