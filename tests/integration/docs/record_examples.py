@@ -1,6 +1,8 @@
 """Keeps the examples of a release's documents, which `test_guide.py` keeps running. In a checkout with its history:
 
 python tests/integration/docs/record_examples.py COMMIT    (as `tests/releases.txt` writes it)
+
+Each distinct page runs once, so the script also deletes the pages of earlier releases that this one repeats.
 """
 
 from __future__ import annotations
@@ -11,10 +13,13 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
+RELEASES = ROOT / "tests" / "releases.txt"
 RECORDED = Path(__file__).parent / "released"
 KEPT = re.compile(
     r"^```\w+\n.*?^```$|^## [^\n]*$", re.MULTILINE | re.DOTALL
 )  # examples, and the headings they are found by
+# Other pages borrow from these, or tests look for them by name, so every release keeps its own.
+ALWAYS_KEPT = {"README.md", "getting-started.md", "recipes.md", "django.md"}
 
 
 def git(*arguments: str) -> str:
@@ -31,5 +36,22 @@ def record(commit: str) -> None:
             path.write_text("\n\n".join(kept) + "\n")
 
 
+def examples(page: Path) -> tuple[str, ...]:
+    return tuple(one for one in KEPT.findall(page.read_text()) if one.startswith("```"))
+
+
+def drop_repeated_pages() -> None:
+    """Delete each page whose examples all equal those of a later release's page."""
+    commits = re.findall(r"^\w+", RELEASES.read_text(), re.MULTILINE)
+    later: set[tuple[str, ...]] = set()
+    for commit in reversed(commits):
+        pages = {page: examples(page) for page in (RECORDED / commit).rglob("*.md")}
+        for page, shown in pages.items():
+            if shown in later and page.name not in ALWAYS_KEPT:
+                page.unlink()
+        later.update(pages.values())
+
+
 if __name__ == "__main__":
     record(sys.argv[1])
+    drop_repeated_pages()
