@@ -72,6 +72,7 @@ nav:
       - caching.md
       - testing.md
       - engine.md
+      - state-machines.md
   - Connect other clients:
       - redis.md
       - dynamodb.md

@@ -79,7 +79,7 @@ class Stock:
 
 
 class StockByHand(Stock):
-    """As docs/engine.md writes a machine: commands in JSON. It repeats nothing."""
+    """As docs/state-machines.md writes a machine: commands in JSON. It repeats nothing."""
 
     def apply(self, batch):
         return [b"%d" % self.add(*json.loads(one.data)) for one in batch]

@@ -212,7 +212,7 @@ class Config:
         key_file: The file with the certificate's private key, without a password. Values: a path, together with
             `certificate_file`.
         authority_file: The file with the authority that signs members' certificates. It must sign no other
-            certificates, since without `secret_file` every holder of such a certificate is a member. Values: a path.
+            certificates, since without `secret_file` everyone with such a certificate is a member. Values: a path.
         tells_address: If true, a member tells its peers its address, so that they find it after it has moved. Set it to
             false if each peer needs a different address for this member, as with port forwarding. Values: true or
             false.

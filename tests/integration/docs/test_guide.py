@@ -53,6 +53,7 @@ DOCUMENTS = [
     "docs/caching.md",
     "docs/testing.md",
     "docs/engine.md",
+    "docs/state-machines.md",
     "docs/groups.md",
     "docs/redis.md",
     "docs/dynamodb.md",

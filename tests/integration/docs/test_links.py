@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from .documents import ROOT
+from .documents import ROOT, releases
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -39,6 +39,27 @@ def test_pages_that_the_code_names_exist() -> None:
     named = set(found.stdout.split())
     assert len(named) > 10
     assert [name for name in sorted(named) if not (ROOT / name).exists()] == []
+
+
+def test_sections_that_messages_name_exist() -> None:
+    sources = "".join(path.read_text(encoding="utf-8") for path in ROOT.glob("src/**/*.py"))
+    named = set(re.findall(rf'"([A-Z][\w ]+)" in ({PAGE})', sources))
+    assert named >= {("Deploying", "docs/engine.md"), ("When answers differ", "docs/engine.md")}, "as releases print"
+    for heading, page in named:
+        assert heading.lower().replace(" ", "-") in anchors(ROOT / page), f"{page} has no section {heading}"
+
+
+@pytest.mark.parametrize(("name", "heading"), [("CHANGELOG.md", "## "), ("docs/upgrades.md", "#+ From ")])
+def test_releases_are_listed_by_number_and_commit_with_the_newest_first(name: str, heading: str) -> None:
+    text = (ROOT / name).read_text(encoding="utf-8")
+    assert re.findall(rf"^{heading}\d\S+ \((\w+)\)$", text, re.MULTILINE) == releases()[::-1]
+    assert re.findall(rf"(?<![(g-])(?:{'|'.join(releases())})", text) == [], "a commit lacks its number"
+
+
+def test_no_other_page_for_users_names_a_release() -> None:
+    for page in {ROOT / "README.md", *ROOT.glob("docs/*.md")} - {ROOT / "docs/upgrades.md"}:
+        shown = LINK.sub("]", page.read_text(encoding="utf-8"))
+        assert [commit for commit in releases() if commit in shown] == [], page.name
 
 
 def test_no_page_installs_tenure_by_its_name_alone() -> None:

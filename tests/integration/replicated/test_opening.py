@@ -89,7 +89,7 @@ def test_what_cannot_work_is_refused_with_the_reason(tmp_path, monkeypatch, cls,
 def test_a_locked_directory_points_to_the_manual(stock):
     with pytest.raises(DirectoryLocked, match='several workers: see "Deploying"'):
         Replicated(Stock, stock.engine.directory)
-    assert "\n### Deploying\n" in (ROOT / "docs/engine.md").read_text()
+    assert "\n## Deploying\n" in (ROOT / "docs/engine.md").read_text()
 
 
 def test_the_directory_of_a_store_is_not_harmed(tmp_path, monkeypatch):
