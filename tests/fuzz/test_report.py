@@ -124,10 +124,10 @@ def test_a_compiler_without_the_libraries_is_none(tmp_path, monkeypatch):
 def test_every_module_that_a_target_touches_is_instrumented():
     modules = build.modules_under_test()
     assert {
-        "tenure._dev.fuzz.targets",
-        "tenure._net.resp",
-        "tenure._storage.wal_recovery",
-        "tenure._store.state.store",
+        "tenure._dev.fuzz.compiled",
+        "tenure._net.compiled",
+        "tenure._storage.compiled",
+        "tenure._store.state.compiled",
     } <= set(modules)
     assert not [name for name in modules if name.startswith(("tenure._dev.proof", "tenure._bench"))]
 
