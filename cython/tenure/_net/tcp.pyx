@@ -61,7 +61,10 @@ cdef void tcp_set_sending(int fd) noexcept nogil:
 
 
 cdef void tcp_set_receiving(int fd) noexcept nogil:
-    """Without TCP_USER_TIMEOUT: with it the kernel does not count lost probes, and ends the connection after the first one."""
+    """Sets the options of a connection that carries messages from another host, so that it ends when that host is gone.
+
+    Without TCP_USER_TIMEOUT: with it the kernel does not count lost probes, and ends the connection after the first one.
+    """
     set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1)
     set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1)
     set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_IDLE_S)

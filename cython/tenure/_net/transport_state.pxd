@@ -1,4 +1,4 @@
-# The structs that all modules of the peer transport share.
+# The structs that all files of the peer transport share.
 
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 

@@ -117,7 +117,7 @@ cdef void freshness_confirm(Raft* r) noexcept nogil:
 
 
 cdef void freshness_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil:
-    """Only a leader calls this and `freshness_confirm`."""
+    """Only a leader calls this, `freshness_confirm` and `stamp_answered_by_quorum`."""
     if not 0 < m.stamp_ns <= r.now_ns:
         return
     p.acked_stamp_ns = max(p.acked_stamp_ns, m.stamp_ns)

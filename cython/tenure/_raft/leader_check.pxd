@@ -1,6 +1,6 @@
 # A follower's check that its leader has every entry that the follower has committed.
 #
-# Each function returns False after it has failed the member with ERR_LEADER_LACKS.
+# Each function of `leader_check.pyx` returns False after it has failed the member with ERR_LEADER_LACKS.
 
 from libc.stdint cimport uint64_t
 

@@ -14,7 +14,7 @@ A grant (granting.pyx) binds the member that gave it like a promise, but without
 The *hard state* is what a member stores on disk besides its log (types.pxd). A *grant* is a lease that a leader gives to a
 follower. Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 
-These are lease rules 2 to 4.
+This file implements lease rules 2 to 4.
 """
 
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t

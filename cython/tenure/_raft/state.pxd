@@ -1,4 +1,4 @@
-"""The state of one member of one group. Every module of the package works on `Raft`, and has no state of its own.
+"""The state of one member of one group. Every file of the folder works on `Raft`, and has no state of its own.
 
     offset <= applied <= applying <= committed <= last          stable <= persisting <= last
     commit index sent to any peer <= applied here                 (while leases are asked for)

@@ -1,4 +1,4 @@
-# Glob patterns: `*`, `?`, `[a-z]`, `[^a-z]`, and `\\` to escape the next character.
+# Glob patterns: `*`, `?`, `[a-z]`, `[^a-z]`, and `\` to escape the next character.
 
 from tenure._store.tree.compiled cimport Key
 

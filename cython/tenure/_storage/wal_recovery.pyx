@@ -368,8 +368,9 @@ cdef bint scan_batch(Wal* wal, Scan* scan, Recovery* recovery, uint32_t* flags, 
 
 
 cdef bint scan_rest(Wal* wal, Scan* scan) noexcept nogil:
-    """Check what follows the last batch, a torn tail or damage: what headers there record as durable, and where zeros
-    begin.
+    """Check what follows the last batch: a torn tail, or damage.
+
+    Finds what the headers there record as durable, and how far non-zero bytes reach.
     """
     cdef char* chunk
     cdef uint64_t at = scan.at, i

@@ -1,4 +1,4 @@
-# The structs of the write-ahead log. Its functions are in `wal.pxd`, `wal_recovery.pxd` and `segment.pxd`.
+# The structs of the write-ahead log. Its functions are in `wal.pyx`, `wal_recovery.pyx` and `segment.pyx`.
 
 from libc.stdint cimport uint32_t, uint64_t
 

@@ -1,4 +1,4 @@
-"""Evaluates and encodes lock requests. Importing this module registers their format (a *language*) with the machine.
+"""Evaluates and encodes lock requests. The import registers their format (a *language*) with the machine.
 
 A *holder* is a random number for one attempt to take a lock, and a *token* is the store's version at which the lock was
 taken. A *note* tells operators which process the holder is. A *dismissed* request was removed from the queue, and its

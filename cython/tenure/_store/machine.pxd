@@ -1,9 +1,10 @@
 # The store as the state machine of a group: what a host calls, and the languages that its requests are written in.
 #
-# A *language* is a request format, named by a request's first byte. Modules such as `_redis` and `_store.transaction`
-# register theirs. A build that lacks a language refuses its requests, but still applies the effects that other builds have
-# logged for them. *Effects* are the changes that evaluating a request produces (state/effects.pxd). A *host* runs one member
-# of the group. A long request may *pause*, so that the host can do other work before it resumes that request.
+# A *language* is a request format, named by a request's first byte. Files such as `transaction.pyx`
+# and `_redis/commands/request.pyx` register theirs. A build that lacks a language refuses its requests, but still applies the
+# effects that other builds have logged for them. *Effects* are the changes that evaluating a request produces
+# (state/effects.pxd). A *host* runs one member of the group. A long request may *pause*, so that the host can do other work
+# before it resumes that request.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 

@@ -7,7 +7,7 @@
            damage recovery finds the last one; when only the last write is torn, the last one or the one before; whatever
            else was done to the files, one of them, never a mixture, or it refuses as above.
 
-One at a time: the in-memory folder replaces the file seam of the whole process.
+Run one target at a time: the in-memory folder replaces the file seam of the whole process.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t

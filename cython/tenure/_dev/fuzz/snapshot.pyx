@@ -4,7 +4,7 @@ Reading refuses it, says what and where and changes nothing; or hands out all of
 the original. What was handed out, written again in the same chunks, is handed out again. And the bytes, taken for a state
 machine's dump, survive a file.
 
-One at a time: the in-memory folder replaces the file seam of the whole process.
+Run one target at a time: the in-memory folder replaces the file seam of the whole process.
 """
 
 from libc.stdint cimport uint32_t, uint64_t

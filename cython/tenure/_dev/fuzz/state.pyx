@@ -70,7 +70,7 @@ cdef int load_all(Store* target, const char* data, size_t size, uint32_t chunkin
 
 
 cdef const char* through_a_dump(Store* store, Store* into) noexcept nogil:
-    """Make `into` a copy of `store`."""
+    """Make `into` a copy of `store`. Returns null, or the invariant that did not hold."""
     cdef Vec[char] out
     cdef Load* load = NULL
     cdef const char* violation

@@ -33,7 +33,7 @@ cdef void answer_proposals(World* w, Member* m, const Entry* entry, int64_t resu
 
 
 cdef void answer_lost_proposals(World* w, Member* m, uint64_t up_to) noexcept nogil:
-    """Answers the pending proposals: their outcome is unknown."""
+    """Answers the pending proposals up to the index `up_to`: their outcome is unknown."""
     cdef size_t answered = 0
     while answered < m.proposals.size and m.proposals.data[answered].index <= up_to:
         operation_answer(w, m, m.proposals.data[answered].operation, STATUS_UNKNOWN, 0)

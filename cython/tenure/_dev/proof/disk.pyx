@@ -145,7 +145,7 @@ cdef void share(World* w, const Vec[Entry]* source, Vec[Entry]* into) noexcept n
 
 
 cdef void disk_copy(World* w, Member* m) noexcept nogil:
-    """Replaces an earlier copy."""
+    """Copies the disk, and replaces an earlier copy."""
     m.copied_hard = m.hard
     m.copied_offset = m.durable_offset
     m.copied_snapshot = m.snapshot
@@ -153,7 +153,7 @@ cdef void disk_copy(World* w, Member* m) noexcept nogil:
 
 
 cdef void disk_put_back(World* w, Member* m) noexcept nogil:
-    """The process must be stopped."""
+    """Restores the copy that `disk_copy` made. The process must be stopped."""
     m.hard = m.copied_hard
     m.durable_offset = m.copied_offset
     m.snapshot = m.copied_snapshot

@@ -37,7 +37,7 @@ cdef Blob* machine_payload(World* w, const Command* command) noexcept nogil:
 
 
 cdef bint machine_command(const Entry* entry, Command* command) noexcept nogil:
-    """False for an entry that carries none."""
+    """False for an entry that carries no command."""
     if entry.kind != 0 or entry.data == NULL or entry.data.size < sizeof(Command):
         return False
     memcpy(command, entry.data.bytes(), sizeof(Command))

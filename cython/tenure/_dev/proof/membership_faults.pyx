@@ -1,11 +1,11 @@
-"""Membership changes as simulator faults: one number encodes the members to add, promote, demote and remove.
+"""Simulates an operator who changes the membership: adds spare processes as learners or voters, and promotes, demotes or
+removes members. Several changes at once go through a joint configuration, which ends automatically or by a further change. The
+number of voters never falls below `Profile.least_voters`.
+
+A `Fault` encodes the changes in two fields:
 
     value = up to three changes of one byte each, lowest first: (ChangeKind + 1) << 4 | id;  0 = leave the joint configuration
     direction = Transition
-
-Simulates an operator who changes the membership: adds spare processes as learners or voters, and promotes, demotes or
-removes members. Several changes at once go through a joint configuration, which ends automatically or by a further change. The
-number of voters never falls below `Profile.least_voters`.
 
 A removed process keeps running, as a real one may. It may be added again, with the log that it has.
 """

@@ -1,5 +1,5 @@
 """Records client operations. Each is opened by its call and finished once, by an answer or a timeout. An unknown outcome
-is never recorded as a failure, which would claim that it had no effect.
+is never recorded as a failure, which would claim that it had no effect. This file owns the history.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t

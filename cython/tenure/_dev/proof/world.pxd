@@ -1,6 +1,6 @@
 """The simulated world: true time, events, the members' clocks, disks and logs, the clients, and all randomness.
 
-Every module of the simulator works on these plain structs. One thread owns a world. The seed determines everything in a world:
+Every file of the simulator works on these plain structs. One thread owns a world. The seed determines everything in a world:
 events are ordered by (true time, order of creation), and nothing depends on an address, a hash or the real clock.
 
 Randomness comes from many small splitmix64 streams: one for the faults, and one for each client, each operation, each message

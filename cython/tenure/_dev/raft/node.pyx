@@ -1,6 +1,6 @@
 """`RawNode`: one member of the pure core as a Python object, for tests, tools and data-driven runs.
 
-A RawNode is `tenure._raft.raft` with the structs turned into Python values at the edge, and nothing else: no thread, clock,
+A RawNode is `_raft/raft.pyx` with the structs turned into Python values at the edge, and nothing else: no thread, clock,
 disk or socket. One thread at a time may use it; production hosts use the C functions and never come here. Every call that the
 core gives a clock reading takes it as `now_ns` (0 = the clock could not be read). Values (`Entry`, `HardState`, ...) are frozen
 dataclasses; `Message` and `Ready` own the C struct, so that passing a message on costs no conversion.

@@ -39,7 +39,7 @@ cdef bint code_note_add(Member* m, uint64_t term, uint64_t fingerprint) noexcept
 
 
 cdef bint code_notes_collect(Member* m, const Entry* entries, size_t count) noexcept nogil:
-    """Call for appended entries."""
+    """Call for appended entries. Returns False if out of memory."""
     cdef uint64_t fingerprint
     cdef size_t i
     for i in range(count):

@@ -6,7 +6,7 @@ other group copies that membership, one committed change at a time:
 1. A new member of the first group is added as a learner.
 2. When all future voters have caught up, one joint change applies the remaining differences.
 
-Each group changes through its own log, so safety does not depend on this module. A host that was down may have an outdated
+Each group changes through its own log, so safety does not depend on this file. A host that was down may have an outdated
 configuration of the first group, and would undo other hosts' changes. So a host proposes a change only if it knows the
 first group's leader, and the two memberships have differed for SETTLE_NS.
 """

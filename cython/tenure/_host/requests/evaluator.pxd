@@ -2,7 +2,7 @@
 #
 # To *evaluate* a request is to run it against the leader's latest state, so that the log carries only its effects.
 #
-# Only the host's loop thread calls this module.
+# Only the host's loop thread calls these functions.
 #
 # A *pass* is one iteration of the host's loop (`loop.pyx`). A *blocked* request waits on the leader for an event, such as the
 # release of a lock. A batch is *unfenced* until this member has proved that it still led after the batch's requests arrived.

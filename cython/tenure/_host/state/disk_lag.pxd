@@ -5,7 +5,7 @@
 # majority of the voters, not counting itself, had entries that its own disk lacked. The sum decays while the disk keeps
 # up. Above a threshold, the leader hands over.
 #
-# Only the loop thread calls this module, which allocates no memory.
+# Only the loop thread calls these functions, which allocate no memory.
 #
 # H26 is a hazard in docs/internals/lease-safety.md: a leader whose disk has stalled keeps sending heartbeats.
 

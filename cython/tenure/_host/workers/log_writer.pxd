@@ -13,7 +13,7 @@ from tenure._storage.compiled cimport Wal
 cdef enum:
     # The most write jobs in flight, for all groups together. Also the capacity of the queues to and from the writer.
     MAX_WRITE_JOBS = 4096
-    # how many of MAX_JOBS are reserved for writes that Raft did not ask for, such as recording a new start of the log
+    # how many of MAX_WRITE_JOBS are reserved for writes that Raft did not ask for, such as recording a new start of the log
     SPARED_JOBS = 1024
 
 cdef struct WriteJob:

@@ -1,4 +1,4 @@
-# Bit operations that other command modules use.
+# Bit operations that other families of commands use.
 
 from libc.stdint cimport uint8_t, uint64_t
 

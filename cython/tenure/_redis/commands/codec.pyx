@@ -1,7 +1,7 @@
 """Encodes Redis commands as requests and decodes their replies, for Python. Any thread that has the GIL.
 
 `encode` builds what a coordinator dispatches. `decode` returns Python objects, and raises `ReplyError` for an error
-reply. Importing this module registers the Redis language and all its commands with the store.
+reply. Importing the folder's module registers the Redis language and all its commands with the store.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize

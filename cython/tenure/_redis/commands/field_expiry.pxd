@@ -1,4 +1,4 @@
-# The limits on the TTLs of hash fields, for use by other command modules.
+# The limits on the TTLs of hash fields, for use by other families of commands.
 
 from libc.stdint cimport int64_t
 

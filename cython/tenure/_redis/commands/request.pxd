@@ -1,8 +1,8 @@
 # The format in which Redis commands are sent to the leader, and the leader's answers.
 #
 #     request        language u8 = 1, protocol u8, command
-#     transaction    language u8 = 1, protocol u8 + 0x80, then numbers (_store/tree/codec.pxd): how many watched keys, how many
-#     parts
+#     transaction    language u8 = 1, protocol u8 + 0x80, then numbers (_store/tree/codec.pxd): how many watched keys,
+#                    how many parts
 #                    watched    database, key, version of the key's last change (0: the key does not exist)
 #                    part       0, a reply that is known already; or 1, command
 #     watch          language u8 = 1, 0x40, command, whose arguments are keys
@@ -21,6 +21,7 @@ from tenure._store.tree.compiled cimport Key
 cdef Blob* request_new(int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
 cdef Blob* watch_new(uint32_t database, const Key* keys, uint32_t count) noexcept nogil
 
+# These two append a part to a transaction's buffer. They return False without memory.
 cdef bint put_reply_part(Vec[char]* out, const char* reply, size_t size) noexcept nogil
 cdef bint put_command_part(Vec[char]* out, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
 cdef Blob* transaction_new(

@@ -1,4 +1,4 @@
-"""Builds and evaluates Redis requests. Importing this module registers their language with the store."""
+"""Builds and evaluates Redis requests. Importing the folder's module registers their language with the store."""
 
 from libc.stdint cimport UINT32_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
@@ -42,9 +42,7 @@ ABORTED = b"EXECABORT Transaction discarded because of: "
 
 
 cdef uint64_t request_size(uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
-    """`request_new` in two steps, for a caller with its own buffer. `request_write` returns False if `size` is not the
-    request's size.
-    """
+    """The size of the buffer that `request_write` needs."""
     cdef uint64_t size = 2 + number_bytes(database) + number_bytes(count)
     cdef uint32_t i
     for i in range(count):
@@ -54,6 +52,7 @@ cdef uint64_t request_size(uint32_t database, const Key* arguments, uint32_t cou
 
 cdef bint request_write(
         char* into, size_t size, int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
+    """Like `request_new`, for a caller with its own buffer. Returns False if `size` is not the request's size."""
     cdef Vec[char] out
     cdef uint32_t i
     out.borrow(into, size)
@@ -82,7 +81,7 @@ cdef Blob* watch_new(uint32_t database, const Key* keys, uint32_t count) noexcep
 # ------------------------------------------------------------------------------------------------------- transactions
 
 cdef bint put_watched(Vec[char]* out, uint32_t database, Key key, uint64_t version) noexcept nogil:
-    """Appends a watched key to a transaction's buffer. False without memory, as for the parts below."""
+    """Appends a watched key to a transaction's buffer. False without memory."""
     if not out.reserve(out.size + key.size + 3 * NUMBER_BYTES):
         return False
     put_number(out, database)

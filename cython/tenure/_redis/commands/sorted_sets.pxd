@@ -1,4 +1,4 @@
-# Sorted-set operations that other command modules use.
+# The options of ZADD, which other families of commands use.
 
 cdef struct ZaddOptions:
     bint nx

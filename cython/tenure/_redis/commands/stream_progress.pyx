@@ -1,6 +1,6 @@
 """A consumer group's progress in a stream: how many entries it has read, and its lag.
 
-Both follow from the stream's counters, unless a deletion has left a gap. Like Redis, this module then reports "unknown"
+Both follow from the stream's counters, unless a deletion has left a gap. Like Redis, this file then reports "unknown"
 instead of counting entries.
 """
 

@@ -1,5 +1,4 @@
-"""`RedisFrontEnd`: the Python object that configures a member's Redis server and reads its counters.
-"""
+"""`RedisFrontEnd`: the Python object that configures a member's Redis server and reads its counters."""
 
 cimport cython
 from libc.stdint cimport uint32_t

@@ -302,7 +302,7 @@ cdef void front_on_event(void* self, uint64_t token, uint32_t events) noexcept n
 
 
 cdef inline bint has_threads(const Front* f) noexcept nogil:
-    """Without I/O threads, a pass need not call their module."""
+    """Without I/O threads, a pass need not call the functions of `threads.pyx`."""
     return f.sides_count > 1
 
 

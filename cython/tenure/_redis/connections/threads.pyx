@@ -274,9 +274,7 @@ cdef void threads_wake(Front* f) noexcept nogil:
 
 
 cdef void threads_note_news(Front* f) noexcept nogil:
-    """Queues the messages in `Front.news` for each thread. `threads_tell_news` hands them over, and returns True if some
-    must wait because a queue is full.
-    """
+    """Queues the messages in `Front.news` for each thread. `threads_tell_news` hands them over."""
     cdef Blob* news
     cdef uint32_t i
     if f.sides_count == 1:
@@ -289,6 +287,7 @@ cdef void threads_note_news(Front* f) noexcept nogil:
 
 
 cdef bint threads_tell_news(Front* f) noexcept nogil:
+    """Hands the queued messages to their threads. Returns True if some must wait because a queue is full."""
     cdef bint left = False
     cdef Vec[Blob*]* untold
     cdef uint32_t i
@@ -361,7 +360,7 @@ cdef int side_open(Front* f, uint32_t number) noexcept nogil:
 
 
 cdef int threads_open(Front* f) noexcept nogil:
-    """Allocates the threads' state, for `threads_start`, before the loop starts. Both return 0 or an errno.
+    """Allocates the threads' state. Call this and then `threads_start` before the loop starts. Both return 0 or an errno.
 
     `threads_close` also cleans up after a failure.
     """

@@ -1,9 +1,7 @@
-"""Implements the `cjson` library for Lua scripts.
+"""Implements the `cjson` library for Lua scripts. It writes and reads JSON as lua-cjson 2.1 does.
 
 Output is built in the interpreter's scratch buffer, up to MAX_TEXT bytes. Both encoding and decoding limit the depth of
 nesting. A table is encoded as an array if all its keys are positive integers and it is not too sparse.
-
-It writes and reads JSON as lua-cjson 2.1 does.
 """
 
 from libc.math cimport floor, isinf, isnan

@@ -3,7 +3,7 @@
 A whole number is written as an integer. A table whose keys are exactly 1 to n is an array, also when it is empty.
 Tables nested more than 16 deep are written as nil. All Lua strings are written with MessagePack's str type.
 
-It writes and reads MessagePack as lua-cmsgpack 0.4 does.
+MessagePack is written and read as by lua-cmsgpack 0.4.
 """
 
 from libc.math cimport NAN, isinf, isnan

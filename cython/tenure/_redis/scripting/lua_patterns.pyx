@@ -3,8 +3,6 @@
 Lua's own matcher backtracks and cannot be interrupted, so a pattern of thirty bytes can run for years. This one checks
 the clock.
 
-A matcher for Lua 5.1's patterns that obeys a script's time limit.
-
     item       one byte: a literal, `.`, `%a` or `[set]`; optionally followed by `*`, `+`, `-` or `?`
     (...)      a capture; `()` captures the position
     %1         a back reference        %b()   a balanced match        %f[set]   a frontier

@@ -59,9 +59,9 @@ cdef void blocked_forget(BlockedRequests* w, uint64_t ticket) noexcept nogil
 # Cancels the wait of the waiters with this key and note. Their deadline becomes WITHDRAWN, so they time out at once.
 cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key note) noexcept nogil
 
-# `blocked_touch` reports that a key was changed, and `blocked_touch_database` that any key of a database may have changed.
-# `blocked_signal` takes a key's digest or a waiter's id, and marks the matching waiters for a retry.
+# Reports that a key was changed.
 cdef void blocked_touch(BlockedRequests* w, uint32_t database, Key key) noexcept nogil
+# Takes a key's digest or a waiter's id, and marks the matching waiters for a retry.
 cdef void blocked_signal(BlockedRequests* w, uint64_t digest) noexcept nogil
 
 # Returns the next signalled waiter with its key; null if none. The caller then retries the waiter (`blocked_name`), skips

@@ -227,6 +227,7 @@ cdef void blocked_touch(BlockedRequests* w, uint32_t database, Key key) noexcept
 
 
 cdef void blocked_touch_database(BlockedRequests* w, uint32_t database) noexcept nogil:
+    """Reports that any key of a database may have changed."""
     cdef size_t i
     for i in range(w.keys.size):
         if w.keys.data[i].waiter.database == database and (i == 0 or w.keys.data[i - 1].digest != w.keys.data[i].digest):

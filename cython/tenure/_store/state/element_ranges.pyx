@@ -1,6 +1,6 @@
-"""Cuts a range of elements out of a collection. Each element is visited, to subtract it from the collection's digest.
+"""Cuts a range of elements out of a collection, much faster than one at a time. Only the writer may call it.
 
-That is much faster than removing one at a time. Only the writer may call it.
+Each element is still visited, to subtract it from the collection's digest.
 """
 
 from libc.stdint cimport uint64_t

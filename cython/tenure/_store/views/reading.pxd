@@ -1,6 +1,6 @@
 # What Python sees of a committed state: values as bytes, and whether a key has expired. Any thread that has the GIL.
 #
-# A `View` reads the newest committed state, in the member's process (`LocalView`) or in an attached one (`attached.Reader`).
+# A `View` reads the newest committed state, in the member's process (`LocalView`) or in an attached one (`AttachedReader`).
 #
 # A key that has expired only by a member's clock is UNDECIDED: another member may still show it. The group then confirms the
 # expiry: a request that reads the key either removes the key, or finds by the group's time that it has not expired.

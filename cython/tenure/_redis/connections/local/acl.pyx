@@ -1,6 +1,6 @@
 """The ACL command. Queries read this member's committed state; changes go through _redis/users/user_changes.pyx.
 
-These functions are rows of the table in `operator_commands.pyx`.
+The `acl_` functions are rows of the table in `operator_commands.pyx`.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t

@@ -1,7 +1,4 @@
-"""Builds the replies of COMMAND from the command table. Subcommands are nested in their command's row, as in Redis.
-
-COMMAND and its subcommands describe that table to clients.
-"""
+"""Builds the replies of COMMAND from the command table. Subcommands are nested in their command's row, as in Redis."""
 
 from libc.stdint cimport int32_t, uint32_t
 from libc.string cimport strlen, strncmp

@@ -1,6 +1,6 @@
-"""The table of administrative commands. Each row of `OPERATIONS` has a fixed answer, a refusal, or a function.
+"""The table of the administrative commands other than INFO and CLIENT.
 
-These are the administrative commands other than INFO and CLIENT.
+Each row of `OPERATIONS` has a fixed answer, a refusal, or a function.
 """
 
 from libc.stdint cimport int64_t, uint32_t

@@ -76,9 +76,7 @@ cdef const Key* with_user(const User* user, const Key* arguments, uint32_t* coun
 
 cdef Blob* request_of(
         const Client* c, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
-    """`request_new` and `put_command_part` for a client's command. They add the client's user, so that the leader checks
-    its current permissions, also inside scripts.
-    """
+    """Like `request_new`, but adds the client's user, so that the leader checks its current permissions, also in scripts."""
     cdef const Key* words = with_user(c.user, arguments, &count)
     cdef Blob* request = request_new(c.protocol, database, words, count) if words != NULL else NULL
     if words != arguments:
