@@ -6,9 +6,8 @@ is not included becomes a module of its own. "The build" in docs/internals/desig
 The simulator checks copies that have the guard switches compiled in (TENURE_PROOF): `_raft` as `_dev.proof.raft`, and
 the host's evaluator as `_dev.proof.evaluator`. `_host/requests` is copied to `_dev.forwarding`, for a seeded test.
 
-Cython runs when `build_ext` does, so that metadata and source distributions cost nothing.
-
-A wheel carries the product: of `tenure._dev` only what `tenure.sim` needs, and nothing that only a debugger reads.
+Cython runs when `build_ext` does, so that metadata and source distributions cost nothing. A wheel has only the part of
+`tenure._dev` that `tenure.sim` needs, and nothing that only a debugger reads.
 
 Environment:
     TENURE_JOBS=N                    translate or compile N modules at a time (default: the cores this process may use)
@@ -36,19 +35,20 @@ import runpy
 import shutil
 import sys
 import sysconfig
+from concurrent.futures import BrokenExecutor
 from pathlib import Path
 
 from setuptools import Distribution, Extension, setup
 from setuptools.command.bdist_wheel import bdist_wheel
 from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
-from setuptools.modified import newer_group
+from setuptools.errors import CompileError
 
 ROOT = Path(__file__).resolve().parent
 SOURCES = Path("cython")
 PACKAGES = Path("src")
-GENERATED = Path("build/cython")
-PROOF_SOURCES = GENERATED / "proof"
+CPP = Path("build/cython/cpp")
+PROOF_SOURCES = Path("build/cython/proof")
 TRANSLATED = Path(os.environ.get("CYTHON_CACHE_DIR") or "build/translated")
 PUBLIC_INTERFACE = ("capi.pxd", "capi.hpp")
 VERSION_FILE = PACKAGES / "tenure" / "_version.py"
@@ -127,12 +127,6 @@ def jobs() -> int:
     return int(os.environ.get("TENURE_JOBS") or len(os.sched_getaffinity(0)))
 
 
-def require_linux() -> None:
-    """End in one sentence where a compiler would end in hundreds."""
-    if sys.platform != "linux":
-        raise SystemExit(UNSUPPORTED)
-
-
 def is_for_tests(name: str) -> bool:
     """Whether a wheel leaves out the package or module of this dotted name."""
     package, _, module = name.rpartition(".")
@@ -196,14 +190,14 @@ def named_in(source: Path) -> set[Path]:
     return set(filter(Path.exists, (root / name for name in (*names, *INCLUDE.findall(text)) for root in roots)))
 
 
-def inputs_of(source: Path) -> list[str]:
-    """Every file of ours that a module is made from. `cythonize` takes ten seconds to find that nothing has changed."""
+def inputs_of(source: Path) -> dict[str, int]:
+    """Our files that a module is made from, with their times. `cythonize` needs ten seconds to find them."""
     found: set[Path] = set()
     fresh = set(filter(Path.exists, (source, source.with_suffix(".pxd"))))
     while fresh:
         found |= fresh
         fresh = set().union(*map(named_in, fresh)) - found
-    return sorted(map(str, found))
+    return {str(path): path.stat().st_mtime_ns for path in sorted(found)}
 
 
 def module_sources() -> dict[str, Path]:
@@ -254,23 +248,41 @@ def is_chosen(name: str) -> bool:
 
 
 def translate(modules: list[Extension]) -> None:
-    """Replace each module's source by its C++."""
+    """Write the modules' C++, or take it from the cache."""
     from Cython.Build import cythonize
+    from Cython.Compiler import Errors
 
+    print(f"translating {len(modules)} modules to C++", file=sys.stderr, flush=True)
     gc.set_threshold(2_000_000)  # Cython allocates millions of objects, and collecting them would take half of its time
     multiprocessing.set_start_method("fork", force=True)  # its workers must inherit that threshold
-    translated = cythonize(
-        # Without the compiler's flags, so that all kinds of build share the C++.
-        [Extension(module.name, module.sources, language="c++") for module in modules],
-        nthreads=jobs() if jobs() > 1 else 0,
-        build_dir=str(GENERATED / "cpp"),
-        cache=str(TRANSLATED),
-        include_path=[str(SOURCES), str(PROOF_SOURCES)],
-        compiler_directives=DIRECTIVES,
-        quiet=True,
-    )
-    for module, result in zip(modules, translated, strict=True):
-        module.sources = result.sources
+    try:
+        cythonize(
+            # Without the compiler's flags, so that all kinds of build share the C++.
+            [Extension(module.name, module.sources, language="c++") for module in modules],
+            nthreads=jobs() if jobs() > 1 else 0,
+            build_dir=str(CPP),
+            cache=str(TRANSLATED),
+            include_path=[str(SOURCES), str(PROOF_SOURCES)],
+            compiler_directives=DIRECTIVES,
+            quiet=True,
+        )
+    except (Errors.CompileError, BrokenExecutor):
+        raise CompileError("Cython has failed; see above. If it was killed, free memory or set TENURE_JOBS=1") from None
+
+
+class Product:
+    """A file that the build makes, and a note of what it is made from. So an edit during a build shows in the next."""
+
+    def __init__(self, path: Path, note: Path, *recipe: object) -> None:
+        self.path, self.note, self.recipe = path, note, repr((path, *recipe))
+        self.is_stale = not (path.exists() and note.exists() and note.read_text("utf-8") == self.recipe)
+        if self.is_stale:  # Cython and setuptools would go by the file's time
+            path.unlink(missing_ok=True)
+            note.unlink(missing_ok=True)
+
+    def note_as_made(self) -> None:
+        self.note.parent.mkdir(parents=True, exist_ok=True)
+        replace_file(self.note, self.recipe)
 
 
 def page_for_pypi() -> str:
@@ -304,7 +316,8 @@ class BuildExt(build_ext):
                     raise SystemExit(f"TENURE_WITHOUT_EXPIRY_CHECK=1 is unsafe: it builds into {UNGUARDED} alone")
 
     def run(self) -> None:
-        require_linux()
+        if sys.platform != "linux":
+            raise SystemExit(UNSUPPORTED)  # one sentence, where a compiler would print hundreds
         self.parallel = self.parallel or jobs()
         remove_orphans(PACKAGES if self.inplace else Path(self.build_lib))
         super().run()
@@ -313,33 +326,29 @@ class BuildExt(build_ext):
 
     def build_extensions(self) -> None:
         """Translate and compile the modules that are out of date."""
-        self.stale = list(filter(self.is_stale, self.extensions))
-        if self.stale:
-            print(f"translating {len(self.stale)} modules to C++", file=sys.stderr, flush=True)
-            translate(self.stale)
+        from Cython import __version__
+
+        cpp, self.libraries = {}, {}
+        for module in self.extensions:
+            recipe = (__version__, DIRECTIVES, inputs_of(Path(module.sources[0])))
+            path = CPP / Path(module.sources[0]).with_suffix(".cpp")
+            cpp[module.name] = Product(path, path.with_suffix(".inputs"), recipe)
+            path, note = Path(self.get_ext_fullpath(module.name)), Path(self.build_temp, f"{module.name}.inputs")
+            self.libraries[module.name] = Product(path, note, recipe, module.extra_compile_args, module.define_macros)
+        if untranslated := [module for module in self.extensions if cpp[module.name].is_stale]:
+            translate(untranslated)
+        for module in self.extensions:
+            cpp[module.name].note_as_made()
+            module.sources = [str(cpp[module.name].path)]
         # The largest come first, so that no core is idle at the end.
-        self.stale.sort(key=lambda module: -Path(module.sources[0]).stat().st_size)
-        everything, self.extensions = self.extensions, self.stale
+        self.extensions.sort(key=lambda module: -cpp[module.name].path.stat().st_size)
         super().build_extensions()
-        self.extensions = everything
 
     def build_extension(self, ext: Extension) -> None:
-        sys.stderr.write(f"compiling {ext.name} ({self.stale.index(ext) + 1} of {len(self.stale)})\n")
-        super().build_extension(ext)
-
-    def is_stale(self, module: Extension) -> bool:
-        self.forget_other_flags(module)
-        module.depends = inputs_of(Path(module.sources[0]))
-        return self.force or newer_group(module.depends, self.get_ext_fullpath(module.name))
-
-    def forget_other_flags(self, ext: Extension) -> None:
-        """A module that was compiled in another way is not up to date, as one without optimization."""
-        flags = Path(self.build_temp) / f"{ext.name}.flags"
-        wanted = " ".join(ext.extra_compile_args)
-        if flags.exists() and flags.read_text("utf-8") != wanted:
-            Path(self.get_ext_fullpath(ext.name)).unlink(missing_ok=True)
-        flags.parent.mkdir(parents=True, exist_ok=True)
-        flags.write_text(wanted)
+        if self.force or self.libraries[ext.name].is_stale:
+            sys.stderr.write(f"compiling {ext.name} ({self.extensions.index(ext) + 1} of {len(self.extensions)})\n")
+            super().build_extension(ext)
+            self.libraries[ext.name].note_as_made()
 
 
 class BuildPy(build_py):
@@ -384,8 +393,7 @@ class BuildPy(build_py):
 
     @staticmethod
     def interface() -> list[Path]:
-        sources = (SOURCES / "tenure" / name for name in PUBLIC_INTERFACE)
-        return [source for source in sources if source.exists()]
+        return list(filter(Path.exists, (SOURCES / "tenure" / name for name in PUBLIC_INTERFACE)))
 
 
 class BDistWheel(bdist_wheel):
