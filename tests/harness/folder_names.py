@@ -36,6 +36,8 @@ def clashes(source: Path, root: Path = SOURCES) -> list[str]:
             files[name].setdefault(origin(module, there, root), file)
     for name in files.keys() & vars(builtins):
         files[name]["builtins"] = "Python's builtins"
+    if "*" in files:
+        return [f"`import *` hides the names of {' and '.join(files['*'].values())}"]
     return sorted(
         f"`{name}` means different things in {' and '.join(meanings.values())}"
         for name, meanings in files.items()

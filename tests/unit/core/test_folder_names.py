@@ -82,6 +82,10 @@ def test_a_shadowed_builtin_is_refused(folder, definition):
     assert folder(definition, "") == ["`abs` means different things in tenure/one.pyx and Python's builtins"]
 
 
+def test_a_star_is_refused(folder):
+    assert folder("from libc.math cimport *", "") == ["`import *` hides the names of tenure/one.pyx"]
+
+
 def test_one_thing_may_be_cimported_by_several_files_and_by_several_ways(folder):
     one, other = "from tenure.types cimport Entry", "from tenure.state cimport Entry"
     assert folder(one, other, types="cdef struct Entry:\n    int term", state=one) == []
