@@ -288,7 +288,9 @@ class Product:
 def page_for_pypi() -> str:
     """The README without its pictures, links and list of pages. They are relative, and would lead nowhere on PyPI."""
     page = Path("README.md").read_text("utf-8").partition("\n## Manual\n")[0]
-    page = re.sub(r"!?\[([^]]*)\]\((?!https://)[^)]*\)", r"\1", page)
+    page = re.sub(r"!\[([^]]*)\]\((?!https://)([^)]*)\)", r"\1. The source distribution has that picture, `\2`.", page)
+    page = re.sub(r"\[([^]]*)\]\((?!https://)[^)]*\)", r"\1", page)
+    page = page.replace("pip install '.[", "pip install 'tenure[")  # a reader on PyPI has no clone
     return f"{page}\n## Manual\n\nThe source distribution has the manual, in `docs/`.\n"
 
 

@@ -94,6 +94,9 @@ def test_the_page_on_pypi_has_the_readme_and_no_relative_link(distributions):
     assert "Description-Content-Type: text/markdown" in headers
     assert 'with tenure.open("first") as store:' in page
     assert [target for target in re.findall(r"\]\(([^)]*)\)", page) if not target.startswith("https://")] == []
+    assert "pip install 'tenure[cli]'" in page
+    assert "pip install '." not in page
+    assert "that picture, `docs/images/reads.png`" in page
 
 
 def test_the_wheel_works_where_nothing_else_is_installed(installed_python, tmp_path):
