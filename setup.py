@@ -150,10 +150,7 @@ def replace_file(path: Path, text: str) -> None:
 
 
 def copy_source(source: Path, target: Path, names: dict[str, str]) -> None:
-    """Copy a source, with other names of modules in it.
-
-    The copy gets the time stamp, so that an incremental build stays incremental and a later edit is seen.
-    """
+    """Copy a source, with other names of modules in it. The copy gets its time, by which the build sees an edit."""
     text = source.read_text("utf-8")
     for name, other in names.items():
         text = re.sub(rf"\b{re.escape(name)}\b", other, text)

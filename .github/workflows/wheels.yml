@@ -120,8 +120,9 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
+          [[ $GITHUB_REF_NAME =~ ^v[0-9.]+$ ]] && early=false || early=true
           gh release view "$GITHUB_REF_NAME" >/dev/null ||
-            gh release create "$GITHUB_REF_NAME" --verify-tag --notes "CHANGELOG.md has the changes."
+            gh release create "$GITHUB_REF_NAME" --verify-tag --prerelease="$early" --notes "CHANGELOG.md has the changes."
           gh release upload "$GITHUB_REF_NAME" dist/* --clobber
 
   publish:
