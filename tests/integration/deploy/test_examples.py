@@ -104,7 +104,7 @@ def lines_of(text: str, start: str) -> list[str]:
 def test_the_certificate_of_the_manual_fits_every_name_of_the_manifest(tmp_path) -> None:
     """Strictly, as Python does it from 3.13 on."""
     manual, manifest_text = (DEPLOY.parent / "docs/security.md").read_text(), (DEPLOY / "kubernetes.yaml").read_text()
-    commands = lines_of(manual, ("ec=", "signs=", "openssl req", "names=", "by="))
+    commands = lines_of(manual, ("ec=", "signs=", "openssl req", "names=", "printf '%s", "by=", "openssl x509"))
     at = next(position for position, one in enumerate(commands) if one.startswith("names="))
     commands[at : at + 1] = lines_of(manifest_text, "names=")
     subprocess.run(["bash", "-ec", "\n".join(commands)], cwd=tmp_path, check=True, capture_output=True)
