@@ -109,7 +109,7 @@ demo:
 		$(BIN)/python -m pip install --quiet --prefer-binary --group build && \
 		TENURE_ONLY=nothing $(BIN)/python -m pip install --quiet --no-build-isolation --editable '.[cli]' && \
 		touch $(VENV)/demo; }
-	@echo 'Compiling the core. The first time, that takes a minute and a half on two fast cores, and up to four minutes on slow ones.'
+	@echo 'Compiling the core. On a slow machine, the first make demo costs seven minutes of processor time. With two free cores, you wait about half as long.'
 	TENURE_ONLY=_core,_host,_net,_raft,_redis,_storage,_store $(BIN)/python setup.py --quiet build_ext --inplace
 	$(BIN)/tenure demo --events $(DEMO_ARGS)
 
