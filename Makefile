@@ -13,7 +13,8 @@ PYTEST_ARGS ?=
 # The tests start hundreds of Python processes. Without cached bytecode, each would compile the whole package again.
 unexport PYTHONDONTWRITEBYTECODE
 
-# What one build has translated or compiled no other does again: the tests build wheels, and members of other builds.
+# Builds share what they translate and compile: the tests build wheels, and members of other builds. Cython's key includes
+# the path of its installation, so a build in another environment translates again.
 export CYTHON_CACHE_DIR ?= $(CURDIR)/build/translated
 ifneq ($(shell command -v ccache),)
 ifeq ($(origin CXX),default)

@@ -15,7 +15,7 @@ Environment:
     TENURE_ONLY=for-tests            build only what a wheel leaves out, so that the tests can judge an installed one
     TENURE_SANITIZE=thread|address   instrument our modules (run under LD_PRELOAD of the sanitizer's library)
     TENURE_SANITIZE=fuzz             the same with coverage, for clang (CC, CXX): `python -m tests.fuzz` sees to it
-    CYTHON_CACHE_DIR=DIR             keep what Cython translated there, for other builds (ccache does it for g++)
+    CYTHON_CACHE_DIR=DIR             keep the C++ there, for other builds with the same installation of Cython
     TENURE_QUICK=1                   compile without optimization: for tests that ask whether it compiles and works
     TENURE_CLIENT_ONLY=1             compile nothing, as on other systems than Linux: a wheel for `tenure.connect`
     TENURE_ABI3=1                    build for the stable ABI: for this CPython and later ones (3.12+, with the GIL)
@@ -327,13 +327,13 @@ class BuildExt(build_ext):
         """Translate and compile the modules that are out of date."""
         from Cython import __version__
 
-        cpp, self.libraries = {}, {}
+        cpp, self.binaries = {}, {}
         for module in self.extensions:
             recipe = (__version__, DIRECTIVES, inputs_of(Path(module.sources[0])))
             path = CPP / Path(module.sources[0]).with_suffix(".cpp")
             cpp[module.name] = Product(path, path.with_suffix(".inputs"), recipe)
             path, note = Path(self.get_ext_fullpath(module.name)), Path(self.build_temp, f"{module.name}.inputs")
-            self.libraries[module.name] = Product(path, note, recipe, module.extra_compile_args, module.define_macros)
+            self.binaries[module.name] = Product(path, note, recipe, module.extra_compile_args, module.define_macros)
         if untranslated := [module for module in self.extensions if cpp[module.name].is_stale]:
             translate(untranslated)
         for module in self.extensions:
@@ -344,10 +344,10 @@ class BuildExt(build_ext):
         super().build_extensions()
 
     def build_extension(self, ext: Extension) -> None:
-        if self.force or self.libraries[ext.name].is_stale:
+        if self.force or self.binaries[ext.name].is_stale:
             sys.stderr.write(f"compiling {ext.name} ({self.extensions.index(ext) + 1} of {len(self.extensions)})\n")
             super().build_extension(ext)
-            self.libraries[ext.name].note_as_made()
+            self.binaries[ext.name].note_as_made()
 
 
 class BuildPy(build_py):
