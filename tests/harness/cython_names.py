@@ -103,7 +103,8 @@ def defined_by(statement: Statement, *, is_declaration: bool = False) -> Iterato
         for inner in statement.body:
             yield from defined_by(inner)
     elif not FROM_IMPORT.match(text) and not PLAIN_IMPORT.match(text):
-        yield from assigned_by("".join(text.partition(" = ")[:2]))
+        for targets in text.split(" = ")[:-1]:
+            yield from assigned_by(f"{targets} = ")
 
 
 @functools.cache

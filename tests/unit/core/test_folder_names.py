@@ -57,6 +57,7 @@ DEFINITIONS = {
     "constant": "twice = 2",
     "annotated constant": "twice: int = 2",
     "one of several constants": "once, twice = 1, 2",
+    "chained constant": "once = twice = 2",
     "loop variable": "for twice in range(3):\n    pass",
     "conditional constant": "if True:\n    twice = 2",
     "extern function": 'cdef extern from "<math.h>" nogil:\n    double twice "sqrt"(double x) noexcept',
