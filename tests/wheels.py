@@ -2,8 +2,9 @@
 
 From the source distribution of this checkout it builds the wheel of each interpreter, or takes one that it has built
 from the same sources and that fits. It installs that into an empty environment outside the checkout, and runs
-cibuildwheel's test commands from pyproject.toml there. Then it uses the wheel as the manual says: the benchmarks, and
-the example server. What differs from the workflow is the machine: its C library decides on which others a wheel runs.
+cibuildwheel's test commands from pyproject.toml there. Then it uses the wheel as the manual says: the benchmarks, the
+example server, and awaited calls. What differs from the workflow is the machine: its C library decides on which others
+a wheel runs.
 
 A wheel for the stable ABI fits the interpreter that built it and later ones, so name the oldest first.
 
@@ -132,6 +133,9 @@ def check_wheel(python: str, source: Path, home: Path) -> Path:
     )
     environment.run("tenure", "bench", "--leases", "--short", "--plot", "plots")
     environment.run("python", "-m", "pytest", source / "tests" / "integration" / "capi", "-q", "-k", "not wheel")
+    # Awaited calls rely on how asyncio drives a task, which differs between interpreters.
+    environment.install("anyio", "opentelemetry-sdk", "uvloop")
+    environment.run("python", "-m", "pytest", source / "tests/integration/engine/test_resumed_tasks.py", "-q")
     return wheel
 
 
