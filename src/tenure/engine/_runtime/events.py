@@ -305,4 +305,4 @@ def cause_of_stall() -> str:
     except OSError as error:
         if error.errno in (errno.EMFILE, errno.ENFILE):
             return "the log waits because too many files are open (raise the limit with ulimit -n)"
-    return "the disk does not answer"
+    return "the disk does not answer (or this process was paused)"
