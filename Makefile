@@ -110,7 +110,7 @@ demo:
 		$(BIN)/python -m pip install --quiet --prefer-binary --group build && \
 		TENURE_ONLY=nothing $(BIN)/python -m pip install --quiet --no-build-isolation --editable '.[cli]' && \
 		touch $(VENV)/demo; }
-	@echo 'Compiling the core. On a slow machine, the first make demo costs seven minutes of processor time. With two free cores, you wait about half as long.'
+	@echo 'Compiling the core. On a slow machine, the first make demo costs five minutes of processor time. With two free cores, you wait about half as long.'
 	TENURE_ONLY=_core,_host,_net,_raft,_redis,_storage,_store $(BIN)/python setup.py --quiet build_ext --inplace
 	$(BIN)/tenure demo --events $(DEMO_ARGS)
 
