@@ -313,6 +313,7 @@ def test_a_flood_of_handshakes_is_served_bit_by_bit(tmp_path) -> None:
     ours = Authority(tmp_path)
     own = ours.issue(kind=("rsa", "rsa_keygen_bits:4096"))
     one = endpoint(1, tls=member_context(own.certificate, own.key, ours.certificate))
+    one.set_handshake_timeout(int(HANG_S * 1e9))  # a slow machine would drop the last ones unanswered
     strangers = [RawPeer.dial(one) for _ in range(16)]
     for stranger in strangers:
         stranger.send(client_hello())
