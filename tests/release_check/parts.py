@@ -8,7 +8,7 @@ import sys
 from dataclasses import dataclass, field
 
 from tests.faults.previous import releases
-from tests.release_check.programs import MOD_WSGI, POSTGRESQL, REDIS_8, VALKEY, Program, python
+from tests.release_check.programs import MOD_WSGI, POSTGRESQL, QEMU, REDIS_8, VALKEY, Program, python
 
 PROGRAM = "{program}"  # in a command or a variable: the path of the step's program
 PYTEST = (sys.executable, "-m", "pytest")
@@ -87,6 +87,12 @@ def wheels() -> list[Step]:
     ]
 
 
+def aarch64() -> list[Step]:
+    command = (sys.executable, "-m", "tests.aarch64")
+    left_out = "the tests with the mark `release`, for their length, and those in `LEFT_OUT` of tests/aarch64.py"
+    return [Step("the wheel's tests, emulated", command, None, QEMU, left_out=left_out)]
+
+
 def server(program: Program) -> list[Step]:
     folders = ("tests/integration/migration", "tests/integration/sizes", "tests/unit/redis_commands")
     command = (*PYTEST, "-n", "2", "-m", "other_server", *folders)
@@ -110,6 +116,7 @@ def parts() -> dict[str, list[Step]]:
         "tsan": sanitized("tsan"),
         "asan": sanitized("asan"),
         "wheels": wheels(),
+        "aarch64": aarch64(),
         "redis8": server(REDIS_8),
         "valkey": server(VALKEY),
         "postgresql": postgresql(),

@@ -56,6 +56,8 @@ def python(version: str) -> Program:
 REDIS_8 = Program("redis8", "redis-server", "redis-server=8", ("--version",), r"^Redis server v=8\.")
 VALKEY = Program("valkey", "valkey-server", "valkey-server", ("--version",), r"[Ss]erver v=\d")
 POSTGRESQL = Program("postgresql", "postgres", "postgresql", ("--version",), r"PostgreSQL\) (1[89]|[2-9]\d)")
+# Debian 12's QEMU 7.2 runs out of memory over the address space that stores reserve.
+QEMU = Program("qemu", "qemu-execve-aarch64", "qemu-execve-aarch64>=10", ("--version",), r"version [1-9]\d\.")
 # The module runs only under the Python that it was built for. Without the system's Apache, pip compiles one, too.
 MOD_WSGI = Program(
     f"mod_wsgi-{sys.implementation.cache_tag}",
@@ -93,12 +95,12 @@ def install_from_pip(package: str, environment: Path) -> None:
     run_installer("pip", package, [str(environment / "bin" / "python"), "-m", "pip", "install", "--quiet", package])
 
 
-def install(package: str, environment: Path) -> None:
+def install(package: str, environment: Path, *options: str) -> None:
     if shutil.which("micromamba") is None:
         raise Missing(f"{package} was not found, and micromamba is not installed")
     print(f"installing {package} into {environment}", flush=True)
     command = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(environment)]
-    command += ["--override-channels", "--channel", "conda-forge", package]
+    command += ["--override-channels", "--channel", "conda-forge", *options, package]
     run_installer("micromamba", package, command)
 
 

@@ -1,0 +1,107 @@
+"""Runs the wheels' tests on aarch64, in an emulator. `python -m tests.aarch64`
+
+This machine's Python 3.11 cross-compiles the wheel from the source distribution, and installs it. Then conda-forge's
+Python 3.11 for aarch64 runs cibuildwheel's test commands under qemu-user. Its `sys.executable` is a script that
+starts the emulator, so tests can start Python although the kernel cannot.
+
+The emulator keeps this machine's order of memory accesses. So on x86-64, no test shows that a barrier is missing.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import tempfile
+from pathlib import Path
+
+from tests.release_check.programs import QEMU, Missing, install, locate, programs_folder, python
+from tests.wheels import BUILT, Environment, settings, shell_command, source_distribution, wheel_for
+
+TARGET = "aarch64-linux-gnu"
+CROSS_COMPILER = f"{TARGET}-g++"
+PLATFORMS = ("linux_aarch64", "manylinux2014_aarch64", "manylinux_2_28_aarch64")
+LEFT_OUT = (
+    # These compile and start a program for this machine.
+    "core/test_writer.py",
+    # Its conversions come too near their time limit.
+    "engine/test_first_store.py::test_a_command_that_is_killed_goes_on_when_it_is_called_again",
+    # These compare with this machine's Redis. The precision of `long double` and the sign of 0/0 differ on aarch64.
+    "redis_commands/test_collections.py::test_replies_are_those_of_a_real_server",
+    "redis_commands/test_strings.py::test_replies_are_those_of_a_real_server",
+    "redis_commands/test_scripts.py::test_a_number_is_encoded_the_same_way",
+    # The emulator ignores MADV_REMOVE, so no page is returned.
+    "store/test_compaction.py::test_free_pages_are_returned_without_a_move_and_used_again",
+    "store/test_compaction.py::test_small_survivors_are_moved_in_steps_and_keep_their_versions",
+    "store/test_compaction.py::test_an_open_snapshot_keeps_its_state_and_pauses_the_moves",
+)
+
+
+def python_for_aarch64() -> Path:
+    """The prefix of conda-forge's interpreter, which is installed on first use."""
+    prefix = programs_folder() / "python3.11-aarch64"
+    if not (prefix / "bin" / "python3.11").exists():
+        install("python=3.11", prefix, "--platform", "linux-aarch64", "--no-pyc")
+    return prefix
+
+
+def cross_compiling(prefix: Path) -> dict[str, str]:
+    """The variables with which setuptools builds for the interpreter in `prefix`."""
+    compiler = f"ccache {CROSS_COMPILER}" if shutil.which("ccache") else CROSS_COMPILER
+    # setup.py adds -fsigned-char only when it runs on aarch64.
+    flags = shlex.join(["-DNDEBUG", "-fwrapv", "-fsigned-char", f"-I{prefix / 'include' / 'python3.11'}"])
+    return {
+        **dict.fromkeys(("CC", "CXX"), compiler),
+        **dict.fromkeys(("CFLAGS", "CXXFLAGS"), flags),
+        **dict.fromkeys(("LDSHARED", "LDCXXSHARED"), f"{compiler} -shared"),
+        "SETUPTOOLS_EXT_SUFFIX": f".cpython-311-{TARGET}.so",
+        "_PYTHON_HOST_PLATFORM": "linux-aarch64",
+    }
+
+
+def emulate(venv: Path, prefix: Path, qemu: Path) -> None:
+    """Replace the interpreter of a virtual environment by the emulated one."""
+    # The default processor authenticates pointers, which is slow to emulate.
+    emulator = shlex.join([str(qemu), "-cpu", "neoverse-n1", "-L", f"/usr/{TARGET}"])
+    interpreter = shlex.quote(str(prefix / "bin" / "python3.11"))
+    for script in list(venv.glob("bin/python*")):
+        script.unlink()
+        script.write_text(f'#!/bin/sh\nexec {emulator} -0 "$0" {interpreter} "$@"\n')
+        script.chmod(0o755)
+    (venv / "pyvenv.cfg").write_text(f"home = {prefix / 'bin'}\ninclude-system-site-packages = false\n")
+    (venv / "bin" / "gcc").symlink_to(str(shutil.which(f"{TARGET}-gcc")))  # for the libraries that tests preload
+
+
+def check(home: Path) -> None:
+    """Build and install with this machine's interpreter, for its speed, and then test with the emulated one."""
+    native, prefix, qemu = locate(python("3.11")), python_for_aarch64(), locate(QEMU)
+    said, source, venv = settings("cp311"), source_distribution(home), home / "venv"
+    packages = venv / "lib" / "python3.11" / "site-packages"
+    environment = Environment(str(native), home, TENURE_ABI3="0", **cross_compiling(prefix))
+    wheel = wheel_for("cp311-aarch64", "cp311", source, environment)
+    environment.install(
+        *(f"--platform={platform}" for platform in PLATFORMS),
+        *("--only-binary=:all:", "--target", packages),
+        *(f"{wheel}[{','.join(said['test-extras'])}]", *said["test-requires"]),
+    )
+    shutil.move(packages / "bin" / "tenure", venv / "bin")
+    environment.run("sh", "-c", shell_command(said["before-test"], source))
+    emulate(venv, prefix, qemu)
+    options = ["--tier=quick", "--tier=system", "--timeout=1800", *(f"--deselect=tests/unit/{one}" for one in LEFT_OUT)]
+    environment.variables["PYTEST_ADDOPTS"] = f"{shlex.join(options)} {os.environ.get('PYTEST_ADDOPTS', '')}"
+    environment.run("sh", "-c", shell_command(said["test-command"], source))
+
+
+def main() -> None:
+    if not shutil.which(CROSS_COMPILER):
+        raise SystemExit(f"{CROSS_COMPILER} is missing: apt-get install g++-{TARGET}")
+    BUILT.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix="tenure-aarch64-") as home:
+        try:
+            check(Path(home))
+        except Missing as error:
+            raise SystemExit(str(error)) from None
+
+
+if __name__ == "__main__":
+    main()
