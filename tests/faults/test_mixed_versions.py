@@ -60,7 +60,7 @@ def has_shared_stores(packages: Path) -> bool:
 
 
 def has_grants(package: Path) -> bool:
-    return any((package / "_raft").glob("granting.*"))
+    return (package.parents[1] / "cython/tenure/_raft/granting.pyx").exists()
 
 
 def exercise(cluster: ProcessCluster, book: Book, load: Load) -> None:
