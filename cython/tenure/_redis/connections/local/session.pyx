@@ -16,7 +16,7 @@ from tenure._redis.compiled cimport (
 )
 from tenure._redis.connections.diagnostics.compiled cimport stop_monitoring
 from tenure._redis.connections.pushes.compiled cimport pubsub, stop_tracking, subscribe, unsubscribe, unsubscribe_all
-from tenure._redis.connections.routing.compiled cimport cluster, confirm_group, put_store_fields, role, role_of, sentinel
+from tenure._redis.connections.routing.compiled cimport cluster, confirm_group, put_store_fields, role, role_of, sentinel_command
 from tenure._redis.connections.state.compiled cimport (
     FENCE_FAILED, HEARS_ALL, SESSION_AUTH, SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_DISCARD, SESSION_ECHO,
     SESSION_EXEC, SESSION_HELLO, SESSION_INFO, SESSION_MULTI, SESSION_OPERATION, SESSION_PING, SESSION_PSUBSCRIBE,
@@ -172,7 +172,7 @@ cdef bint session_execute(
     if what.session == SESSION_ROLE:
         return role(s, c)
     if what.session == SESSION_SENTINEL:
-        return sentinel(s, c, arguments, count)
+        return sentinel_command(s, c, arguments, count)
     if what.session == SESSION_SUBSCRIBE:
         return subscribe(s, c, arguments, count, TO_CHANNEL)
     if what.session == SESSION_PSUBSCRIBE:

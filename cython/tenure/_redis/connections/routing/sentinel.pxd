@@ -9,6 +9,6 @@ from tenure._store.tree.compiled cimport Key
 cdef const char* role_of(const Front* f) noexcept nogil
 # Each appends its reply to the client's output; False without memory.
 cdef bint role(ClientSide* s, Client* c) noexcept nogil
-cdef bint sentinel(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil
+cdef bint sentinel_command(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil
 # Whether a SENTINEL request has to wait for an election. Its client is then paused, and asks again with each tick.
 cdef bint awaits_election(ClientSide* s, Client* c, const Key* what) noexcept nogil

@@ -202,7 +202,7 @@ cdef bint awaits_election(ClientSide* s, Client* c, const Key* what) noexcept no
     return False
 
 
-cdef bint sentinel(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+cdef bint sentinel_command(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     cdef const Front* f = s.front
     cdef const AddressTable* table = addresses_in(s.addresses)
     cdef const MemberAddress* leader = addresses_leader(table)
