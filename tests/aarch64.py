@@ -26,8 +26,10 @@ LEFT_OUT = (
     "core/test_writer.py",
     # Its conversions come too near their time limit.
     "engine/test_first_store.py::test_a_command_that_is_killed_goes_on_when_it_is_called_again",
-    # These compare with this machine's Redis. The precision of `long double` and the sign of 0/0 differ on aarch64.
+    # These compare with this machine's Redis. aarch64 fuses multiplication and addition, has a wider `long double`,
+    # and gives 0/0 another sign.
     "redis_commands/test_collections.py::test_replies_are_those_of_a_real_server",
+    "redis_commands/test_geo.py::test_replies_are_those_of_a_real_server",
     "redis_commands/test_strings.py::test_replies_are_those_of_a_real_server",
     "redis_commands/test_scripts.py::test_a_number_is_encoded_the_same_way",
     # The emulator ignores MADV_REMOVE, so no page is returned.
