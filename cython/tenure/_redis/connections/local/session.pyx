@@ -16,7 +16,9 @@ from tenure._redis.compiled cimport (
 )
 from tenure._redis.connections.diagnostics.compiled cimport stop_monitoring
 from tenure._redis.connections.pushes.compiled cimport pubsub, stop_tracking, subscribe, unsubscribe, unsubscribe_all
-from tenure._redis.connections.routing.compiled cimport cluster, confirm_group, put_store_fields, role, role_of, sentinel_command
+from tenure._redis.connections.routing.compiled cimport (
+    cluster, confirm_group, put_store_fields, role, role_of, sentinel_command,
+)
 from tenure._redis.connections.state.compiled cimport (
     FENCE_FAILED, HEARS_ALL, SESSION_AUTH, SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_DISCARD, SESSION_ECHO,
     SESSION_EXEC, SESSION_HELLO, SESSION_INFO, SESSION_MULTI, SESSION_OPERATION, SESSION_PING, SESSION_PSUBSCRIBE,
