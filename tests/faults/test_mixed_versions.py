@@ -1,6 +1,6 @@
 """Members of this build and of another commit's in one cluster, upgraded and downgraded one after the other under load.
 
-Compiling the other commit takes a minute, so these run in the long version, or where TENURE_FAULTS_PREVIOUS names the
+Compiling the other commit takes minutes, so these run in the long version, or where TENURE_FAULTS_PREVIOUS names the
 commit (`make mixed`). What the former build wrote is read in every run of the tests: see `test_recorded_formats.py`.
 """
 
