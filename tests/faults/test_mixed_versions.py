@@ -63,6 +63,12 @@ def has_grants(package: Path) -> bool:
     return (package.parents[1] / "cython/tenure/_raft/granting.pyx").exists()
 
 
+def has_short_removals(packages: Path) -> bool:
+    """Whether the build knows the effect by which this one deletes several fields. Releases do from 39ca597c on."""
+    declarations = (packages.parent / "cython/tenure/_store").rglob("*.pxd")
+    return any("EFFECT_LOSE_MORE" in file.read_text() for file in declarations)
+
+
 def exercise(cluster: ProcessCluster, book: Book, load: Load) -> None:
     """Each member leads for a while, and serves reads from its lease."""
     for id in cluster.members:
@@ -229,7 +235,8 @@ def test_a_former_follower_that_does_not_notice_silence_takes_no_job(tmp_path: P
 @pytest.mark.uninstrumented
 def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(tmp_path: Path, former: Path) -> None:
     """Fails when an upgrade stops members that were not upgraded yet, or going back later does more than stop one."""
-    with ProcessCluster(tmp_path, packages=former, config=replace(CONFIG, upgrade_trial_s=0.001)) as cluster:
+    config = replace(CONFIG, upgrade_trial_s=0.001, snapshot_every=0)  # a snapshot would hide the effects
+    with ProcessCluster(tmp_path, packages=former, config=config) as cluster:
 
         def write(name: str) -> None:
             for key in (f"{name}-{number}" for number in range(20)):
@@ -247,17 +254,15 @@ def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(
         write("after")
         assert not any(cluster.status(id)["failure"] for id in cluster.members)
 
-        declarations = (former.parent / "cython" / "tenure" / "_store").rglob("*.pxd")
-        if any("EFFECT_MORE" in file.read_text() for file in declarations):
-            pytest.skip("the former build knows every kind that this test writes")
         (back,) = set(cluster.members) - {cluster.leader_id(), 1} or {2}
         cluster.stop(back)
         cluster.packages[back] = former
         cluster.start(back)
-        wait_until(lambda: cluster.status(back)["failure"], "the former build has stopped")
-        cluster.kill(back)
-        cluster.packages[back] = HERE
-        cluster.start(back)
+        if not has_short_removals(former):
+            wait_until(lambda: cluster.status(back)["failure"], "the former build has stopped")
+            cluster.kill(back)
+            cluster.packages[back] = HERE
+            cluster.start(back)
         write("again")
 
 

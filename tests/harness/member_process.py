@@ -9,7 +9,7 @@ process id, and whether this build compares a lease's expiry with the clock at a
     {..., "through": "store", "give_up_s"}                              the same by the calls of `tenure.open`'s store;
                                                                         `give_up_s`: an asyncio caller is cancelled then
     {"op": "hold", "key", "ttl", "timeout", "seconds"}                  take a lock, and hold it for so long
-    {"op": "fields", "key", "count"}                                    several fields of a hash at once
+    {"op": "fields", "key", "count"}                                    set fields of a hash, and delete half
     {"op": "propose", "commands"}; {"op": "machine", "attribute"}       for a state machine in Python
     {"op": "status"}                                                    the engine's numbers
     {"op": "transfer", "target"}                                        hand leadership over
@@ -184,7 +184,8 @@ class Server:
 
     def do_fields(self, request: dict) -> dict:
         fields = [b"%s%d" % (part, number) for number in range(request["count"]) for part in (b"field", b"value")]
-        return {"out": self.propose(request, b"HSET", request["key"].encode(), *fields)}
+        self.propose(request, b"HSET", request["key"].encode(), *fields)
+        return {"out": self.propose(request, b"HDEL", request["key"].encode(), *fields[::4])}
 
     def do_get(self, request: dict) -> dict:
         mode = request.get("mode", "lease")
