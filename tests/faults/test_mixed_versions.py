@@ -234,7 +234,10 @@ def test_a_former_follower_that_does_not_notice_silence_takes_no_job(tmp_path: P
 
 @pytest.mark.uninstrumented
 def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(tmp_path: Path, former: Path) -> None:
-    """Fails when an upgrade stops members that were not upgraded yet, or going back later does more than stop one."""
+    """Fails when an upgrade stops members that were not upgraded yet, or going back later does more than stop one.
+
+    Only the releases up to 01a181e4 lack the effect. A member that goes back to a later one must keep working.
+    """
     config = replace(CONFIG, upgrade_trial_s=0.001, snapshot_every=0)  # a snapshot would hide the effects
     with ProcessCluster(tmp_path, packages=former, config=config) as cluster:
 
@@ -260,6 +263,7 @@ def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(
         cluster.start(back)
         if not has_short_removals(former):
             wait_until(lambda: cluster.status(back)["failure"], "the former build has stopped")
+            assert cluster.status(back)["failure"] == "newer_format"
             cluster.kill(back)
             cluster.packages[back] = HERE
             cluster.start(back)
