@@ -257,7 +257,7 @@ def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(
         write("after")
         assert not any(cluster.status(id)["failure"] for id in cluster.members)
 
-        (back,) = set(cluster.members) - {cluster.leader_id(), 1} or {2}
+        back = max(set(cluster.members) - {cluster.leader_id()})
         cluster.stop(back)
         cluster.packages[back] = former
         cluster.start(back)
