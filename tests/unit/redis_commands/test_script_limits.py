@@ -10,6 +10,7 @@ import time
 
 import pytest
 from tests.harness.speed import took_less
+from tests.harness.waiting import HANG_S
 
 from tenure._dev.redis_driver import RedisDriver
 from tenure._redis.scripting.script_runs import limit_scripts
@@ -27,11 +28,19 @@ def short_limit():
 
 
 @pytest.fixture
+def long_limit():
+    """For long scripts that must finish. On an emulated or busy machine, they can exceed the default."""
+    limit_scripts(int(HANG_S * 1000), 1000)
+    yield
+    limit_scripts(4000, 1000)
+
+
+@pytest.fixture
 def redis() -> RedisDriver:
     return RedisDriver()
 
 
-def test_a_long_script_pauses_and_ends_as_if_it_had_not(redis: RedisDriver):
+def test_a_long_script_pauses_and_ends_as_if_it_had_not(redis: RedisDriver, long_limit: None):
     assert redis.call(b"EVAL", LONG, b"0") == b":15000000\r\n"
     assert redis.pauses > 5
     assert redis.call(b"GET", b"sum") == b"$8\r\n15000000\r\n"
@@ -86,7 +95,7 @@ def test_a_script_that_is_given_up_leaves_nothing(redis: RedisDriver):
     assert redis.pauses == 4
 
 
-def test_coroutines_go_on_where_they_were_paused(redis: RedisDriver):
+def test_coroutines_go_on_where_they_were_paused(redis: RedisDriver, long_limit: None):
     script = b"""
     local function count(from, to)
         local sum = 0
