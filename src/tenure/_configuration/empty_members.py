@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from tenure._configuration import doubts
 from tenure._configuration.values import Directory, SettingsFile, holds_data, location_of
 from tenure._installation import require_compiled_core
+from tenure._process.clock import monotonic_s
 from tenure.config import refuse
 from tenure.engine._arguments import MemberArguments, fields_of
 from tenure.errors import Closed, InvalidArgument, Timeout
@@ -54,8 +55,8 @@ class EmptyMember(NamedTuple):
     def await_server(self, echo: Callable[[str], object]) -> bool:
         """Wait for a server to start the member. Returns whether one has."""
         echo(f"Waiting up to {SERVER_S:.0f} s for the server to start its member in {self.directory}.")
-        deadline = time.monotonic() + SERVER_S
-        while not self.has_data() and time.monotonic() < deadline:
+        deadline = monotonic_s() + SERVER_S
+        while not self.has_data() and monotonic_s() < deadline:
             time.sleep(POLL_S)
         return self.has_data()
 

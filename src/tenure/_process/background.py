@@ -27,7 +27,7 @@ import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from tenure._process.clock import now_s
+from tenure._process.clock import monotonic_s, now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess, this_process
 from tenure._process.greenlets import start_like_the_host, unpatched
@@ -66,13 +66,20 @@ class UnpatchedSocket(_socket.socket):
         pass
 
 
+class RealTimeLoop(asyncio.SelectorEventLoop):
+    """Its timers keep running while a user's test freezes `time.monotonic`, so locks are still renewed."""
+
+    def time(self) -> float:
+        return monotonic_s()
+
+
 def new_loop(turn: threading.Lock, awake: threading.Lock) -> asyncio.AbstractEventLoop:
     """Return a loop that releases `turn` while it sleeps, and holds `awake` while it waits to have `turn` back.
 
     `poll` keeps no state in the kernel. With `epoll`, a forked child could change what its parent waits for.
     """
     if not hasattr(select, "poll"):
-        return asyncio.SelectorEventLoop()
+        return RealTimeLoop()
 
     class Selector(selectors.PollSelector):
         _selector_cls = unpatched("select", "poll")
@@ -87,7 +94,7 @@ def new_loop(turn: threading.Lock, awake: threading.Lock) -> asyncio.AbstractEve
                 with awake:
                     turn.acquire()
 
-    return asyncio.SelectorEventLoop(Selector())
+    return RealTimeLoop(Selector())
 
 
 class BackgroundCall(Generic[T]):

@@ -10,6 +10,7 @@ import time
 from typing import TYPE_CHECKING
 
 from tenure._process import celery_pool
+from tenure._process.clock import monotonic_s
 from tenure._process.forks import in_uwsgi_workers, is_uwsgi_master
 from tenure._process.greenlets import gevent_monkey
 from tenure._process.servers import KNOWN
@@ -69,8 +70,8 @@ def block_uwsgi_signals() -> set[int]:
 def unblock_signals(blocked: set[int]) -> None:
     """Undo `block_uwsgi_signals` in this thread. It would take a pending signal then, so the main thread goes first."""
     if blocked:
-        deadline = time.monotonic() + PENDING_S
-        while signal.sigpending() & blocked and time.monotonic() < deadline:
+        deadline = monotonic_s() + PENDING_S
+        while signal.sigpending() & blocked and monotonic_s() < deadline:
             time.sleep(0.001)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, blocked)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
+from tenure._process.clock import monotonic_s
 from tenure._shared.directory import SharedDirectory
 from tenure._shared.messages import receive, send
 from tenure.errors import StorageError
@@ -22,10 +23,10 @@ LIMIT_S = 60.0
 
 def await_ending_keeper(path: str | os.PathLike[str]) -> None:
     """Return once the directory's holder has gone, or is known to stay."""
-    deadline = time.monotonic() + LIMIT_S
+    deadline = monotonic_s() + LIMIT_S
     try:
         directory = SharedDirectory(path)
-        while time.monotonic() < deadline and may_be_ending(directory):
+        while monotonic_s() < deadline and may_be_ending(directory):
             time.sleep(POLL_S)
     except (OSError, StorageError):  # it belongs to another user, or does not answer
         return

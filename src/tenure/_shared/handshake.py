@@ -7,10 +7,10 @@ import math
 import select
 import socket
 import struct
-import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from tenure._process.clock import monotonic_s
 from tenure._shared.messages import PROTOCOL, receive, send
 from tenure.errors import Closed, Refused, TenureError
 
@@ -38,12 +38,12 @@ def shake_hands(
     If `_host/attached/greeter.pyx` has answered in its place, the holder's welcome still arrives on `connection` later.
     """
     send(connection, ("attach", (), {"protocol": PROTOCOL, **guest}))
-    deadline = time.monotonic() + limit_s
+    deadline = monotonic_s() + limit_s
     found = None
     while found is None:
         if readable([connection], BUSY_MS):
             found = receive(connection)
-        elif time.monotonic() > deadline:
+        elif monotonic_s() > deadline:
             raise TimeoutError("the holder does not answer")
         else:
             found = ask_greeter(connection, directory, deadline)
@@ -64,7 +64,7 @@ def ask_greeter(
     """Return the greeter's reply, unless the holder answers first. A holder of release 3757888 has no greeter."""
     if (second := directory.connect(to_greeter=True)) is not None:
         with second, contextlib.suppress(ConnectionError):
-            while not (ready := readable([connection, second], BUSY_MS)) and time.monotonic() < deadline:
+            while not (ready := readable([connection, second], BUSY_MS)) and monotonic_s() < deadline:
                 pass
             if ready == {second.fileno()}:
                 return receive(second)

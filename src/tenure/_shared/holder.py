@@ -18,6 +18,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from tenure._core.reserve import must_refuse
+from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import delaying_forks, get_logger
 from tenure._process.forks import this_process
 from tenure._shared.deaths import DeathWatch
@@ -119,7 +120,7 @@ class Holder:
     # ------------------------------------------------------------------------------------------------------ connections
 
     def _accept(self) -> None:
-        checked = time.monotonic()
+        checked = monotonic_s()
         while True:
             has_arrival = self._entrance.wait(CHECK_MS)
             if self.closing or not self._here[0]:  # a greenlet survives a fork
@@ -127,8 +128,8 @@ class Holder:
             try:
                 if has_arrival:
                     self.serve(self._entrance.accept())
-                if not has_arrival or time.monotonic() - checked > CHECK_MS / 1000:
-                    checked = time.monotonic()
+                if not has_arrival or monotonic_s() - checked > CHECK_MS / 1000:
+                    checked = monotonic_s()
                     self._reconsider()
                     self._reopen_if_due()
                     self._entrance.mend()

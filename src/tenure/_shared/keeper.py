@@ -16,9 +16,9 @@ import socket
 import stat
 import sys
 import threading
-import time
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from tenure._process.clock import monotonic_s
 from tenure._shared.deaths import has_ended
 from tenure._shared.descriptors import fill_standard_streams
 from tenure._shared.directory import SharedDirectory, have_all_returned
@@ -105,7 +105,7 @@ class Keeper(Holder):
             if not self.closing and not is_needed and self._idle_until == math.inf:
                 number = connection.detach()
                 if self._may_stay():
-                    self._idle_until = time.monotonic() + NEXT_WORKER_S
+                    self._idle_until = monotonic_s() + NEXT_WORKER_S
                     afterwards.callback(os.close, number)
                     afterwards.callback(self.tenant.expect_end)  # a container may end with its server (H52)
                     afterwards.callback(self._end_sessions)
@@ -124,7 +124,7 @@ class Keeper(Holder):
 
     def _reconsider(self) -> None:
         with self._changed:
-            if self._idle_until != math.inf and (time.monotonic() > self._idle_until or not self._may_stay()):
+            if self._idle_until != math.inf and (monotonic_s() > self._idle_until or not self._may_stay()):
                 self._end()
             super()._reconsider()
 
@@ -152,8 +152,7 @@ class Keeper(Holder):
             return "it has failed, and a process that saw this has gone"
         candidates = self._candidates()
         if self._terminated_at is not None and (
-            any(map(self._is_of_another_service, candidates))
-            or time.monotonic() > self._terminated_at + LAST_REQUESTS_S
+            any(map(self._is_of_another_service, candidates)) or monotonic_s() > self._terminated_at + LAST_REQUESTS_S
         ):
             return "its keeper has got SIGTERM"
         if not has_files(this_build()) and any(has_files(guest.build) for guest in candidates):
@@ -193,7 +192,7 @@ class Keeper(Holder):
         """SIGTERM announces the end of the service, whose workers still need the store for their last requests."""
         while True:
             if signal.sigwait(SIGNALS) == signal.SIGTERM:
-                self._terminated_at = self._terminated_at or time.monotonic()
+                self._terminated_at = self._terminated_at or monotonic_s()
                 self._reconsider()
                 if not self.closing:
                     self.tenant.expect_end()

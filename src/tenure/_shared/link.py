@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any
 from tenure._api.sessions import Session
 from tenure._core.clock import now_ns
 from tenure._process import ending
+from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
 from tenure._process.hosts import block_uwsgi_signals, is_server_worker, starves_greenlets, unblock_signals
@@ -218,15 +219,15 @@ class Link:
         self._farewell = attachment.farewell
         if not self._farewell and attachment.handshake.get("is_keeper"):
             self._farewell = {"reason": f"its keeper, process {attachment.handshake['pid']}, has ended unexpectedly"}
-        self._takes_over_from = time.monotonic() + (YIELD_S if self._farewell.get("yields") else 0)
+        self._takes_over_from = monotonic_s() + (YIELD_S if self._farewell.get("yields") else 0)
 
     def _note(self, last_error: Exception) -> None:
         if self.handshake and not self.closed and str(last_error) != str(self.last_error):
             logger.error("cannot take over the member of %s: %s", self.directory.path, last_error)
         self.last_error = last_error
         self._farewell = {}  # if its plan keeps failing, this process's own arguments may still work
-        until = time.monotonic() + RETRY_S
-        while not self.closed and time.monotonic() < until:
+        until = monotonic_s() + RETRY_S
+        while not self.closed and monotonic_s() < until:
             time.sleep(POLL_S)
 
     def _find_holder(self) -> Attachment | None:
@@ -234,7 +235,7 @@ class Link:
         if (connection := self.directory.connect()) is not None:
             return self._attach(connection, pid_of(connection))
         self.delay = ""
-        if time.monotonic() < self._takes_over_from:
+        if monotonic_s() < self._takes_over_from:
             return None
         if (holder_lock := self.directory.take_holder_lock()) is None:
             self._yields_until = None
@@ -270,8 +271,8 @@ class Link:
         if self.handshake or not self.directory.has_attached():
             return False
         if self._yields_until is None:
-            self._yields_until = time.monotonic() + YIELD_S
-        return time.monotonic() < self._yields_until
+            self._yields_until = monotonic_s() + YIELD_S
+        return monotonic_s() < self._yields_until
 
     def _start_keeper(self, holder_lock: Descriptor) -> Attachment | None:
         try:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from tenure._host.attached.exporter import Exporter
 from tenure._host.attached.local_front import LocalFrontEnd
+from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import delaying_forks
 from tenure._shared import deaths
 from tenure.engine._arguments import MemberArguments
@@ -127,12 +128,12 @@ class MemberTenant:
             raise
 
     def _open(self, directory: Path, arguments: MemberArguments, channel_listener: int) -> NativeEngine:
-        deadline = time.monotonic() + RELEASE_S
+        deadline = monotonic_s() + RELEASE_S
         while True:
             try:
                 return open_engine(directory, arguments, [lambda _: LocalFrontEnd(channel_listener), self._export])
             except DirectoryLocked:
-                if time.monotonic() > deadline:
+                if monotonic_s() > deadline:
                     raise
             time.sleep(RETRY_S)
 

@@ -7,6 +7,7 @@ import json
 import time
 from typing import TYPE_CHECKING, Any
 
+from tenure._process.clock import monotonic_s
 from tenure.admin import wire
 from tenure.admin.address import split_address
 from tenure.config import as_seconds
@@ -172,14 +173,14 @@ class AdminClient:
             OutcomeUnknown: the request was sent, but no answer came.
             TenureError: the error that the member has reported, such as `Unauthorized`.
         """
-        deadline = time.monotonic() + as_seconds("timeout", timeout)
+        deadline = monotonic_s() + as_seconds("timeout", timeout)
         while True:
-            left = max(0.1, deadline - time.monotonic())
+            left = max(0.1, deadline - monotonic_s())
             limit = min(left, wire.MAX_TIMEOUT_S)
             try:
                 return self._ask("POST", path, {**(request or {}), "timeout_s": limit}, limit + SLACK_S)
             except Refused as error:
-                if not error.retryable or time.monotonic() + PAUSE_S > deadline:
+                if not error.retryable or monotonic_s() + PAUSE_S > deadline:
                     raise
             time.sleep(PAUSE_S)
 

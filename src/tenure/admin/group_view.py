@@ -9,9 +9,9 @@ from __future__ import annotations
 import contextlib
 import ssl
 import threading
-import time
 from typing import TYPE_CHECKING, Any
 
+from tenure._process.clock import monotonic_s
 from tenure.admin.client import ask_status
 from tenure.admin.report import status_for
 from tenure.admin.sentences import headline_of, job_lines, notice_lines, problem_lines, unreachable_lines
@@ -48,10 +48,10 @@ class RemoteReport:
 
     def refresh(self) -> None:
         """Request a new report in the background, unless a request is in flight or recent. One thread at a time."""
-        if self._idle.is_set() and time.monotonic() - self._asked >= REUSE_S:
+        if self._idle.is_set() and monotonic_s() - self._asked >= REUSE_S:
             idle = threading.Event()
             threading.Thread(target=self._ask, args=(idle,), name="tenure-admin-peer", daemon=True).start()
-            self._asked, self._idle = time.monotonic(), idle
+            self._asked, self._idle = monotonic_s(), idle
 
     def _ask(self, idle: threading.Event) -> None:
         try:
@@ -61,13 +61,13 @@ class RemoteReport:
         except (OSError, ValueError) as error:
             self._answer = f"{self._address}: {getattr(error, 'strerror', None) or error}"
         finally:
-            self._answered = time.monotonic()
+            self._answered = monotonic_s()
             idle.set()
 
     def latest(self) -> dict[str, Any] | str:
         """Return the report, or a text that says why there is none. The report is `overdue` if a newer one is late."""
-        on_time = self._idle.wait(max(0.0, self._asked + WAIT_S - time.monotonic()))
-        if time.monotonic() - self._answered >= STALE_S:
+        on_time = self._idle.wait(max(0.0, self._asked + WAIT_S - monotonic_s()))
+        if monotonic_s() - self._answered >= STALE_S:
             return f"{self._address} has not answered yet"
         answer = self._answer
         return answer if on_time or isinstance(answer, str) else answer | {"overdue": True}

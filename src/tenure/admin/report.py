@@ -17,6 +17,7 @@ from tenure._core.clock import now_ns
 from tenure._observation.families import text_of
 from tenure._observation.metrics import service_metrics
 from tenure._observation.service import summary_of
+from tenure._process.clock import monotonic_s
 from tenure._version import __version__
 from tenure.admin.contents import groups_of_member, inspect_now
 from tenure.admin.disk import disk_usage
@@ -73,7 +74,7 @@ class MemberReport:
         self._extras = extras
         self.further_notices: Callable[[], Iterable[Notice]] = tuple  # notices from outside the engine
         self._is_replaced: Callable[[], bool] = bool  # whether `tenure recover` has replaced this member's cluster
-        self._started = time.monotonic()
+        self._started = monotonic_s()
         self._started_ns = now_ns()
         engine = coordinator.engine
         self._groups = engine.groups if isinstance(engine, NativeEngine) else ()
@@ -92,7 +93,7 @@ class MemberReport:
         report: dict[str, Any] = {
             "version": __version__,
             "pid": os.getpid(),
-            "uptime_s": round(time.monotonic() - self._started, 3),
+            "uptime_s": round(monotonic_s() - self._started, 3),
             "member_id": engine.member_id,
             "state": str(engine.state),
             "lease_clock_ns": now_ns(),
@@ -163,8 +164,8 @@ class MemberReport:
 
         A member that knows its leader gets a moment for its first read, so a check right after the start passes.
         """
-        engines, until = self._groups or [self.coordinator.engine], time.monotonic() + FIRST_READ_S
-        while any(map(awaits_first_read, engines)) and time.monotonic() < until:
+        engines, until = self._groups or [self.coordinator.engine], monotonic_s() + FIRST_READ_S
+        while any(map(awaits_first_read, engines)) and monotonic_s() < until:
             time.sleep(FIRST_READ_S / 100)
         return not self._is_replaced() and all(map(healthy, engines))
 

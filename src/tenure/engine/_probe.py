@@ -13,6 +13,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
 from tenure._store.machine import KeyValueMachine
 from tenure.config import checked_config
@@ -61,8 +62,8 @@ class Probe(contextlib.ExitStack):
 
     def await_answers(self) -> bool:
         """Wait briefly for the answers of all other members. Returns whether one of them has a group."""
-        deadline = time.monotonic() + ANSWERS_S
-        while not self.sees_group() and time.monotonic() < deadline:
+        deadline = monotonic_s() + ANSWERS_S
+        while not self.sees_group() and monotonic_s() < deadline:
             refusals = [one for one in self._stranger.status().notices if one.code == "refused"]
             if self._others <= {id for one in refusals for id in one.members}:
                 break

@@ -9,11 +9,11 @@ An `AsyncEngine` may be used from any number of event loops.
 from __future__ import annotations
 
 import asyncio
-import time
 from typing import TYPE_CHECKING, Any
 
 from tenure._docstrings import complete_docstrings
 from tenure._host.python.host_core import DELIVER, PROPOSE, READ, STEP_DOWN, TRANSFER
+from tenure._process.clock import monotonic_s
 from tenure.engine._runtime.outcome import OK, Call, is_transient
 from tenure.engine._runtime.submissions import ONCE, REPEATABLE
 from tenure.engine.protocol import Engine, ProposalResult
@@ -83,10 +83,10 @@ class AsyncEngine:
 
     async def _read(self, timeout_s: Duration | None) -> Outcome:
         calls = self._calls
-        deadline = time.monotonic() + calls.limit_s(timeout_s)
+        deadline = monotonic_s() + calls.limit_s(timeout_s)
         error: BaseException | None = None
         while True:
-            left = deadline - time.monotonic()
+            left = deadline - monotonic_s()
             if left <= 0:
                 raise calls.unconfirmed() from error
             try:
@@ -99,7 +99,7 @@ class AsyncEngine:
             error = calls.error(Call.READ, outcome[0], outcome[3])
             if not is_transient(outcome[0]):
                 raise error
-            await asyncio.sleep(min(calls.retry_s, max(0.0, deadline - time.monotonic())))
+            await asyncio.sleep(min(calls.retry_s, max(0.0, deadline - monotonic_s())))
 
     async def lease_read(self, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
         """Prepare a linearizable read of the state machine, and return the applied index.
@@ -135,15 +135,15 @@ class AsyncEngine:
         See `Engine.transfer_leadership`.
         """
         calls = self._calls
-        deadline = time.monotonic() + calls.limit_s(timeout)
+        deadline = monotonic_s() + calls.limit_s(timeout)
         kind = STEP_DOWN if target is None else TRANSFER
         code, _, term, leader, _ = await calls.call_async(
-            Call.CONTROL, kind, None, calls.member(target), deadline - time.monotonic()
+            Call.CONTROL, kind, None, calls.member(target), deadline - monotonic_s()
         )
         if code != OK:
             raise calls.error(Call.CONTROL, code, leader)
         while (successor := calls.successor(term, target)) is None:
-            left = deadline - time.monotonic()
+            left = deadline - monotonic_s()
             if left <= 0:
                 raise Timeout(f"no member has taken over in time, as far as this member knows{calls.diagnosis()}")
             await asyncio.sleep(min(calls.retry_s, left))
@@ -159,10 +159,10 @@ class AsyncEngine:
             Timeout: no leader is known in time.
         """
         calls = self._calls
-        deadline = time.monotonic() + calls.limit_s(timeout)
+        deadline = monotonic_s() + calls.limit_s(timeout)
         while (leader := calls.leader) is None:
             calls.check()
-            left = deadline - time.monotonic()
+            left = deadline - monotonic_s()
             if left <= 0:
                 raise Timeout(f"no leader is known{calls.diagnosis()}")
             await asyncio.sleep(min(calls.retry_s, left))

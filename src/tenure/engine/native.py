@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import time
 import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Self
 from tenure._core.state_machine import NativeMachine
 from tenure._docstrings import complete_docstrings
 from tenure._host.python.host_core import CoreError, HostCore
+from tenure._process.clock import monotonic_ns
 from tenure._process.fork_gate import get_logger
 from tenure.config import Config, checked_config
 from tenure.engine._directory.cluster_name import cluster_uuid
@@ -231,7 +231,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             core,
             lifecycle,
             status,
-            lambda: group.current(time.monotonic_ns() + ASK_NS),
+            lambda: group.current(monotonic_ns() + ASK_NS),
             without_owning(self._change_members),
             by_itself=config.replace_lost_members,
         )
@@ -417,7 +417,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         self._membership_status.check_belongs()
         self._replacer.ask(check_member_id("id", id))
         while (found := self.configuration()).member(id) is not None or found.joint:
-            if 0 <= deadline_ns <= time.monotonic_ns():
+            if 0 <= deadline_ns <= monotonic_ns():
                 if self.leader is None:
                     raise Timeout(
                         f"no leader is known, and only a leader can replace member {id}: start the members that "
@@ -437,7 +437,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         deadline_ns = self._calls.deadline_ns(timeout)
         made = self._change_members(changes, timeout=timeout, meet_first=True)
         while self._other_groups and self.member_id in made.voters and not self._aligned(made):
-            if 0 <= deadline_ns <= time.monotonic_ns():
+            if 0 <= deadline_ns <= monotonic_ns():
                 logger.warning("member %d: some groups are still applying a membership change", self.member_id)
                 break
             self._calls.pause(deadline_ns)

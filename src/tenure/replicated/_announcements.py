@@ -11,6 +11,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.waiting import Notifier
 from tenure.config import refuse
@@ -77,9 +78,9 @@ class Announcements:
         return member_id == engine.member_id
 
     def _wait_for_peers(self) -> None:
-        until = time.monotonic() + PEERS_WAIT_S
+        until = monotonic_s() + PEERS_WAIT_S
         with contextlib.suppress(Timeout, Overloaded):
-            while time.monotonic() < until and any(
+            while monotonic_s() < until and any(
                 peer.connected and peer.id not in self._machine.announced for peer in self._engine.peers()
             ):
                 time.sleep(PAUSE_S / 4)

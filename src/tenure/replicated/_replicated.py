@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
-import time
 from typing import TYPE_CHECKING, Concatenate, Generic, ParamSpec, Self, TypeVar, cast
 
 from tenure._configuration.members import member_of
 from tenure._configuration.values import Directory, SettingsFile, location_of
 from tenure._core.state_lock import BUSY
 from tenure._docstrings import complete_docstrings
+from tenure._process.clock import monotonic_s
 from tenure.config import as_seconds, checked_config, refuse
 from tenure.coordinator.coordinator import Coordinator
 from tenure.engine._arguments import MemberArguments
@@ -200,11 +200,11 @@ class Replicated(Generic[State]):
 
     def _left_when_ready_s(self, timeout: Duration | None) -> float:
         deadline_s = self._deadline_s(timeout)
-        self._calls.announcements.wait(deadline_s - time.monotonic())
-        return deadline_s - time.monotonic()
+        self._calls.announcements.wait(deadline_s - monotonic_s())
+        return deadline_s - monotonic_s()
 
     def _deadline_s(self, timeout: Duration | None) -> float:
-        return time.monotonic() + (self._limit_s if timeout is None else as_seconds("timeout", timeout))
+        return monotonic_s() + (self._limit_s if timeout is None else as_seconds("timeout", timeout))
 
     def with_timeout(self, timeout: Duration) -> Self:
         """Return a view of this member whose calls and reads have another timeout. Closing it closes the member.
@@ -313,8 +313,8 @@ class AsyncReplicated(Generic[State]):
 
     async def _left_when_ready_s(self, timeout: Duration | None) -> float:  # noqa: ASYNC109
         deadline_s = self._member._deadline_s(timeout)
-        await self._member._calls.announcements.wait_async(deadline_s - time.monotonic())
-        return deadline_s - time.monotonic()
+        await self._member._calls.announcements.wait_async(deadline_s - monotonic_s())
+        return deadline_s - monotonic_s()
 
     async def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
         """Stop the member and its admin endpoint without blocking the event loop. A second call does nothing.

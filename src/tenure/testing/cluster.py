@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
 from tenure._host.python.host_core import CAMPAIGN
+from tenure._process.clock import monotonic_ns, monotonic_s
 from tenure._store.machine import KeyValueMachine
 from tenure.config import timeout_seconds
 from tenure.engine import NativeEngine, State
@@ -102,17 +103,17 @@ class Cluster:
     def _found(self) -> None:
         """Have the first member stand for election at once, and again while the others do not hear it yet."""
         first = self.engines[1]
-        until = time.monotonic() + first.config.call_timeout_s
+        until = monotonic_s() + first.config.call_timeout_s
         stand_at, pause_s = 0.0, STAND_AGAIN_S
         while waiting := [group for group in first.groups if group.leader is None]:
-            now = time.monotonic()
+            now = monotonic_s()
             if now > until:
                 raise Timeout("no member leads")
             if now >= stand_at:
                 if any(group.state is State.CANDIDATE for group in waiting):
                     pause_s *= 2  # a new campaign discards the votes for the last one, which wait for disks
                 for group in waiting:
-                    group._core.call(CAMPAIGN, None, 0, time.monotonic_ns() + round(STAND_AGAIN_S * 1e9))
+                    group._core.call(CAMPAIGN, None, 0, monotonic_ns() + round(STAND_AGAIN_S * 1e9))
                 stand_at = now + pause_s
             time.sleep(POLL_S)
         self.wait_for_leader()
@@ -174,12 +175,12 @@ class Cluster:
         limit_s = timeout_seconds(timeout)
         if limit_s is None:
             limit_s = max((engine.config.call_timeout_s for engine in self.engines.values()), default=0.0)
-        until = time.monotonic() + limit_s
+        until = monotonic_s() + limit_s
         while True:
             for id, engine in self.engines.items():
                 if engine.state is State.LEADER and (engine.lease_duration_ns == 0 or engine.try_lease_read()):
                     return id
-            if time.monotonic() > until:
+            if monotonic_s() > until:
                 raise Timeout("no member leads")
             time.sleep(POLL_S)
 

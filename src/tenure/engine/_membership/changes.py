@@ -8,11 +8,11 @@ first, the log or a peer supplies the change again.
 from __future__ import annotations
 
 import contextlib
-import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tenure._host.python.host_core import BOOK_MEMBERS, CHANGE, HostCore
+from tenure._process.clock import monotonic_ns
 from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
 from tenure.engine._directory import members_file
@@ -192,7 +192,7 @@ class GroupMembership:
     def refresh(self) -> None:
         """Fetch the membership and save it. Called by the events thread, and once at the start."""
         with contextlib.suppress(TenureError):  # stopped or busy; the change is in the log, and a later call fetches it
-            self.current(time.monotonic_ns() + ASK_NS)
+            self.current(monotonic_ns() + ASK_NS)
         self.keep()  # even then: `change` may have fetched the membership just before the member was closed
 
     def keep(self) -> None:
@@ -235,7 +235,7 @@ class GroupMembership:
     def _ask(self, deadline_ns: int) -> dict[str, Any]:
         found = self._core.members(deadline_ns)
         if found is None:
-            if 0 <= deadline_ns <= time.monotonic_ns():
+            if 0 <= deadline_ns <= monotonic_ns():
                 raise Timeout("the host did not report the group's members in time")
             raise Closed("the member has stopped")
         return found
@@ -278,7 +278,7 @@ class GroupMembership:
         """
         while self._ask(deadline_ns)["inheriting"]:
             pause(deadline_ns)
-            if 0 <= deadline_ns <= time.monotonic_ns():
+            if 0 <= deadline_ns <= monotonic_ns():
                 raise ChangeInProgress(
                     "the new leader is still applying its log, which may hold another membership change: "
                     "repeat the call, or give it a longer timeout"
@@ -319,7 +319,7 @@ class GroupMembership:
 
         `call`, `error` and `pause` are the engine's: submit, turn a code into an error, wait a little.
         """
-        give_up_ns = time.monotonic_ns() + self._settle_ns
+        give_up_ns = monotonic_ns() + self._settle_ns
         while True:
             found = self._ask(deadline_ns)
             voters = self._check(changes, found)
@@ -327,7 +327,7 @@ class GroupMembership:
             if unreachable is None:
                 break
             # each quorum check resets the leader's record of active members until their next reply
-            if time.monotonic_ns() > give_up_ns:
+            if monotonic_ns() > give_up_ns:
                 raise unreachable
             pause(deadline_ns)
         single = len(changes) == 1
@@ -339,7 +339,7 @@ class GroupMembership:
             raise self._refusal(code) or error(code, leader)
         try:
             while (membership := self.current(deadline_ns)).index < index or membership.joint:
-                if 0 <= deadline_ns <= time.monotonic_ns():
+                if 0 <= deadline_ns <= monotonic_ns():
                     raise Timeout("the joint configuration is still in effect")
                 pause(deadline_ns)
         except (Timeout, Closed, Overloaded) as late:

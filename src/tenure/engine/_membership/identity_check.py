@@ -8,9 +8,9 @@ is expected to start with an empty directory.
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING
 
+from tenure._process.clock import monotonic_ns
 from tenure.engine._membership.status import Handshake, read_report
 from tenure.errors import InvalidArgument, OtherGroup
 
@@ -32,11 +32,11 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
         OtherGroup: it has a group of its own.
         InvalidArgument: it belongs to another cluster, is another member, or has another number of groups.
     """
-    end_ns = time.monotonic_ns() + TIMEOUT_NS
+    end_ns = monotonic_ns() + TIMEOUT_NS
     if deadline_ns >= 0:
         end_ns = min(end_ns, deadline_ns)
     core.meet(id, address.encode(), end_ns)
-    while time.monotonic_ns() < end_ns:
+    while monotonic_ns() < end_ns:
         data = core.membership_report(end_ns)
         other = None if not data else read_report(data).others.get(id)
         if other is not None and other.groups:

@@ -13,9 +13,9 @@ losses would use up ids and hide a fault, so after MAX_A_DAY replacements an ope
 from __future__ import annotations
 
 import collections
-import time
 from typing import TYPE_CHECKING, Any, Protocol
 
+from tenure._process.clock import monotonic_ns, monotonic_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
 from tenure.engine._membership.status import Refusal
@@ -131,7 +131,7 @@ class Replacer:
 
     def _is_exhausted(self) -> bool:
         begun = self._begun_s
-        return len(begun) == MAX_A_DAY and time.monotonic() - begun[0] < DAY_S
+        return len(begun) == MAX_A_DAY and monotonic_s() - begun[0] < DAY_S
 
     def _run(self) -> None:
         try:
@@ -199,7 +199,7 @@ class Replacer:
         if known is None or known.address is None or not self._may(id):
             return False
         orphans = [successor for successor, voter in predecessors.items() if voter == id]
-        if any(time.monotonic() - self._seen[one] < SETTLED_S for one in orphans):
+        if any(monotonic_s() - self._seen[one] < SETTLED_S for one in orphans):
             return False  # another leader added it, and the host may be about to take that id
         new = max(self._core_ids(group)) + 1
         self._change(
@@ -222,17 +222,17 @@ class Replacer:
 
     def _core_ids(self, group: Membership) -> set[int]:
         """Every id that was ever used."""
-        found = self._core.members(time.monotonic_ns() + 1_000_000_000) or {"roster": []}
+        found = self._core.members(monotonic_ns() + 1_000_000_000) or {"roster": []}
         return {one.id for one in group.members} | {id for id, _, _, _ in found["roster"]}
 
     def _note(self, successor: int) -> None:
         """Count a replacement, also one that an operator began."""
         if successor not in self._seen:
-            self._seen[successor] = time.monotonic()
-            self._begun_s.append(time.monotonic())
+            self._seen[successor] = monotonic_s()
+            self._begun_s.append(monotonic_s())
 
     def _has_caught_up(self, successor: int) -> bool:
-        found: dict[str, Any] | None = self._core.members(time.monotonic_ns() + 1_000_000_000)
+        found: dict[str, Any] | None = self._core.members(monotonic_ns() + 1_000_000_000)
         if found is None:
             return False
         match, active = found["progress"].get(successor, (0, False))

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import enum
 import struct
-import time
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
+from tenure._process.clock import monotonic_ns
 from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
 from tenure.engine._network.addresses import format_address
@@ -346,7 +346,7 @@ class MembershipStatus:
 
     def _missing_majority(self) -> str:
         """Name the unreachable voters if the rest are no majority. Calls that time out together share one answer."""
-        now_ns = time.monotonic_ns()
+        now_ns = monotonic_ns()
         until_ns, text = self._majority_note
         if now_ns < until_ns:
             return text
@@ -384,7 +384,7 @@ class MembershipStatus:
 
         The old and the new id share an address until the replacement is complete. Then the old id is no longer dialled.
         """
-        peers = self._core.peers(time.monotonic_ns() + ASK_NS) or ()
+        peers = self._core.peers(monotonic_ns() + ASK_NS) or ()
         address_counts = Counter([format_address(host, port) for _, host, port, *_ in peers] + [self._address()])
         alone = {id for id, host, port, *_ in peers if address_counts[format_address(host, port)] == 1}
         others = {
@@ -398,7 +398,7 @@ class MembershipStatus:
     def refresh(self) -> None:
         """Fetch the host's report, and log new and resolved notices."""
         try:
-            data = self._core.membership_report(time.monotonic_ns() + ASK_NS)
+            data = self._core.membership_report(monotonic_ns() + ASK_NS)
         except TenureError:
             return  # stopped, or busy: it is asked again with the next change
         if not data:

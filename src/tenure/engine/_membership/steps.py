@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from tenure._process.clock import monotonic_ns
 from tenure.engine._membership.identity_check import meet
 from tenure.engine._network.addresses import format_address, parse_dial_address
 from tenure.engine._network.peer_errors import PEER_ERRORS
@@ -60,17 +60,17 @@ def carry_out(
     checked = [MemberChange(Change.PROMOTE, one.id) if one.change is Change.ADD_VOTER else one for one in checked]
     adds_voter = any(one.change is Change.ADD_VOTER for one in changes)
     # A plain promotion waits too, but only until the leader must have heard from every learner that runs.
-    give_up_ns = time.monotonic_ns() + round(config.election_timeout_s * 1e9)
+    give_up_ns = monotonic_ns() + round(config.election_timeout_s * 1e9)
     behind: LearnerBehind | None = None
     unreachable = ""
-    while behind is None or not 0 <= deadline_ns <= time.monotonic_ns():
+    while behind is None or not 0 <= deadline_ns <= monotonic_ns():
         try:
             return group.change(checked, *how)
         except LearnerBehind as error:
             behind = error
             if (peers := core.peers(deadline_ns)) is not None:  # asked now, since no time is left at the end
                 unreachable = why_unreachable(error.id, peers)
-            if not adds_voter and time.monotonic_ns() > give_up_ns:
+            if not adds_voter and monotonic_ns() > give_up_ns:
                 if not unreachable:
                     raise
                 break

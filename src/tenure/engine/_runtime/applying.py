@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
+from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
 from tenure.engine._runtime.events import slice_end_ns
 from tenure.engine._runtime.object_machine import ObjectMachine
@@ -114,8 +115,8 @@ class ApplyPump:
         """The wait for work has ended without any."""
         self._hash(self._applied)
         self._guard.rest()
-        if time.monotonic() >= self._next_mark_s and not self._lifecycle.closing.is_set():
-            self._next_mark_s = time.monotonic() + MARK_EVERY_S
+        if monotonic_s() >= self._next_mark_s and not self._lifecycle.closing.is_set():
+            self._next_mark_s = monotonic_s() + MARK_EVERY_S
             self._history.store_passed(self._applied)
 
     def _do(self, kind: int, what: object) -> bool:

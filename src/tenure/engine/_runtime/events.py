@@ -10,10 +10,10 @@ import errno
 import itertools
 import logging
 import os
-import time
 from typing import TYPE_CHECKING
 
 from tenure._process import ending
+from tenure._process.clock import monotonic_ns
 from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
 from tenure.engine._runtime.leadership_watch import LeadershipWatch
@@ -72,7 +72,7 @@ EXPLAINED: Mapping[int, Callable[[Mapping[str, int]], MemberFailed]] = {
 
 def slice_end_ns(lifecycle: Lifecycle) -> int:
     """Return the deadline for a thread's next wait on the host."""
-    return time.monotonic_ns() + (CLOSING_SLICE_NS if lifecycle.closing.is_set() else SLICE_NS)
+    return monotonic_ns() + (CLOSING_SLICE_NS if lifecycle.closing.is_set() else SLICE_NS)
 
 
 def hang_notices(member: int, index: int) -> tuple[Notice, ...]:

@@ -14,11 +14,11 @@ import itertools
 import logging
 import sys
 import threading
-import time
 import weakref
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 from tenure._host.python.completions import CompletionInbox
+from tenure._process.clock import monotonic_ns
 from tenure._process.fork_gate import get_logger
 from tenure._process.greenlets import gevent_monkey, start_like_the_host
 from tenure.engine._runtime.outcome import Code
@@ -180,7 +180,7 @@ class HubInbox:
             self._forget(tag)
             raise
         # The entry stays until its completion arrives, even if the caller gives up. That bounds the inbox.
-        left_s = None if deadline_ns < 0 else max(0.0, (deadline_ns - time.monotonic_ns()) / 1e9)
+        left_s = None if deadline_ns < 0 else max(0.0, (deadline_ns - monotonic_ns()) / 1e9)
         outcome: Outcome | None = None
         try:
             outcome = result.wait(timeout=left_s)

@@ -20,6 +20,7 @@ import weakref
 from typing import TYPE_CHECKING
 
 from tenure._process import ending
+from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
 from tenure._process.greenlets import gevent_monkey
@@ -158,8 +159,8 @@ class Lifecycle:
         if monkey is None:
             return self.closing.wait(seconds)
         sleep = monkey.get_original("time", "sleep")
-        until = time.monotonic() + seconds
-        while not self.closing.is_set() and (left := until - time.monotonic()) > 0:
+        until = monotonic_s() + seconds
+        while not self.closing.is_set() and (left := until - monotonic_s()) > 0:
             sleep(min(left, LONGEST_REST_S))
         return self.closing.is_set()
 
@@ -181,10 +182,10 @@ class Lifecycle:
             return
         (thread, step), self._last_step = self._last_step, None
         thread.join(PUMP_STOP_S)
-        while self._needs_reserve and thread.is_alive() and not self._at_once and time.monotonic() < until:
+        while self._needs_reserve and thread.is_alive() and not self._at_once and monotonic_s() < until:
             thread.join(LONGEST_REST_S)
         if not thread.is_alive():
-            step(None if self._at_once else lambda: 0.0 if self._at_once else until - time.monotonic())
+            step(None if self._at_once else lambda: 0.0 if self._at_once else until - monotonic_s())
 
     def grace_s(self, timeout_s: Duration | None) -> float:
         """Return how long a shutdown may take before it is forced."""
@@ -258,15 +259,15 @@ class Lifecycle:
             raise
 
     def _wait_at_once(self) -> None:
-        give_up = time.monotonic() + LAST_CALL_S
-        while time.monotonic() < give_up:
+        give_up = monotonic_s() + LAST_CALL_S
+        while monotonic_s() < give_up:
             self._hurry()
             if self._ended.wait(0.1):
                 return
         raise self.stuck()
 
     def _drain(self, until: float) -> None:
-        while self._drained is not None and not (self._drained() or self._at_once or time.monotonic() > until):
+        while self._drained is not None and not (self._drained() or self._at_once or monotonic_s() > until):
             time.sleep(0.001)
 
     def _finish(self) -> None:
@@ -274,7 +275,7 @@ class Lifecycle:
             self._turn.pop()
         except IndexError:  # another thread was first
             return
-        until = time.monotonic() + self._limit_s["s"]
+        until = monotonic_s() + self._limit_s["s"]
         reserve_s = min(RESERVE_SHARE * self._limit_s["s"], LONGEST_RESERVE_S) if self._needs_reserve else 0.0
         joined = None if self._last_step is None else self._last_step[0]
         try:
@@ -282,7 +283,7 @@ class Lifecycle:
         except Exception:
             logger.exception("could not determine whether all entries are applied")
         try:
-            limit_ns = max(0, int((until - reserve_s - time.monotonic()) * 1e9))
+            limit_ns = max(0, int((until - reserve_s - monotonic_s()) * 1e9))
             self._core.close(self._at_once, limit_ns, lambda: self._take_last_step(until))
         except Exception:
             logger.exception("the host did not stop cleanly")

@@ -10,9 +10,9 @@ from __future__ import annotations
 import contextlib
 import os
 import resource
-import time
 from pathlib import Path
 
+from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
 
 __all__ = ["MemoryMonitor", "limit_bytes", "resident_bytes"]
@@ -77,7 +77,7 @@ class MemoryMonitor:
 
     def check(self) -> None:
         """Check memory use, at most once every EVERY_S seconds."""
-        now = time.monotonic()
+        now = monotonic_s()
         if now < self._next_s:
             return
         self._next_s = now + EVERY_S

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import math
 import os
-import time
 from typing import TYPE_CHECKING
 
+from tenure._process.clock import monotonic_s
 from tenure.engine._runtime.outcome import PASSING_FAILURES
 from tenure.engine.protocol import State
 from tenure.errors import Closed, DiskFull
@@ -59,7 +59,7 @@ class Reopening:
 
     def is_due(self, engine: NativeEngine, cause: str) -> bool:
         """Whether to open the member again now. Ask every so often; each True counts as an attempt."""
-        now = time.monotonic()
+        now = monotonic_s()
         if self._due_s is None:
             if now - self._attempt_s > CALM_S:
                 self._pause_s = FIRST_PAUSE_S
