@@ -8,6 +8,7 @@ import logging
 import math
 import os
 import sys
+import traceback
 
 import pytest
 from tests.harness.waiting import HANG_S, wait_until_async
@@ -265,6 +266,43 @@ def test_asyncio_ps_shows_waiting_tasks(store, new_loop, capsys):
     rows = capsys.readouterr().out.splitlines()
     for name in ("writer", "semaphore"):
         assert [row for row in rows if name in row and "MemberBackend.send_async" in row], rows
+
+
+@pytest.mark.parametrize("is_driven_by_hand", [False, True])
+def test_a_dump_of_a_waiting_tasks_stack_has_a_line_for_each_frame(one, run, is_driven_by_hand):
+    """aiomonitor follows the chain of awaits like this."""
+
+    def frames_of(awaited):
+        while frame := getattr(awaited, "cr_frame", None) or getattr(awaited, "gi_frame", None):
+            yield frame, frame.f_lineno
+            awaited = getattr(awaited, "cr_await", None) or getattr(awaited, "gi_yieldfrom", None)
+
+    async def place_order():
+        with contextlib.closing(one.engines[1].aio.propose(b"order=paid")) as write:
+            await (write.send(None) if is_driven_by_hand else write)
+
+    async def main():
+        with stuck(one):
+            task = asyncio.create_task(place_order())
+            await asyncio.sleep(0)
+            stack = traceback.StackSummary.extract(frames_of(task.get_coro()))
+        await task
+        assert stack[0].name == "place_order"
+        assert all("await" in (frame.line or "") for frame in stack)
+
+    run(main())
+
+
+@pytest.mark.parametrize("sent", [None, "what Twisted sends"])
+@pytest.mark.parametrize("call", [lambda aio: aio.propose(b"a=1"), lambda aio: aio.linearizable_read()])
+def test_a_call_that_is_resumed_before_its_answer_asks_for_a_task(one, call, sent):
+    async def main():
+        coroutine = call(one.engines[1].aio)
+        coroutine.send(None)
+        with pytest.raises(RuntimeError, match="await it in an asyncio task"):
+            coroutine.send(sent)
+
+    asyncio.run(main())
 
 
 def test_a_call_is_a_coroutine_that_sends_nothing_until_it_is_awaited(store):

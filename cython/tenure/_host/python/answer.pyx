@@ -41,10 +41,7 @@ cdef class Answer:
 
     def __await__(self):
         """For code that drives a coroutine by hand, and waits for what that has yielded."""
-        if not self.is_done:
-            self._asyncio_future_blocking = True
-            yield self
-        self.result()
+        return AnswerIterator(self)
 
     def exception(self):
         """Always None, since the coroutine raises a call's error. Raises if the wait was cancelled."""
@@ -92,3 +89,37 @@ cdef class Answer:
             self.loop.call_soon(self.callback, self, context=self.context)
             self.callback = self.context = None
         return 0
+
+
+cdef int check_answered(Answer answer) except -1:
+    """Raise unless the coroutine that waited for `answer` can go on with its outcome."""
+    if not answer.is_done:
+        raise RuntimeError("the call was resumed before its answer, and may still take effect: await it in an asyncio task")
+    if answer.cancellation is not None:
+        answer.result()
+    return 0
+
+
+@cython.final
+@cython.internal
+cdef class AnswerIterator:
+    """One `await` of an `Answer`. `AwaitedCall` explains why this is not a generator."""
+
+    cdef Answer answer
+    cdef bint has_yielded
+
+    def __init__(self, Answer answer not None):
+        self.answer = answer
+
+    def __iter__(self):
+        return self
+
+    def __next__(self):
+        if not (self.answer.is_done or self.has_yielded):
+            self.has_yielded = self.answer._asyncio_future_blocking = True
+            return self.answer
+        check_answered(self.answer)
+        raise StopIteration
+
+    def send(self, value):
+        return next(self)

@@ -121,19 +121,32 @@ cdef class AwaitedCall:
     """A call that is submitted when it is awaited.
 
     It is no coroutine, so it cannot become a task's own. `python -m asyncio ps` fails on a compiled one in Python 3.14.
+    It is no generator either. A compiled one has a frame without a line number, on which dumps of a task's stack fail.
     """
 
     cdef Caller caller
     cdef object call  # None for a write
     cdef object kind, data, argument, timeout_s, result
+    cdef Answer answer  # None until the call is submitted
 
     def __await__(self):
-        cdef Answer answer = self.caller.submit(self.kind, self.data, self.argument, self.caller.seconds(self.timeout_s))
-        answer._asyncio_future_blocking = True
-        yield answer
+        return self
+
+    def __iter__(self):
+        return self
+
+    def __next__(self):
+        if self.answer is None:
+            self.answer = self.caller.submit(self.kind, self.data, self.argument, self.caller.seconds(self.timeout_s))
+            self.answer._asyncio_future_blocking = True
+            return self.answer
+        check_answered(self.answer)
         if self.call is None:
-            return self.caller.written(self.data, answer.outcome, self.result)
-        return self.caller.in_time(self.call, answer.outcome)
+            raise StopIteration(self.caller.written(self.data, self.answer.outcome, self.result))
+        raise StopIteration(self.caller.in_time(self.call, self.answer.outcome))
+
+    def send(self, value):
+        return next(self)
 
 
 cdef AwaitedCall new_awaited_call(Caller caller, call, kind, data, argument, timeout_s):
