@@ -8,7 +8,7 @@ import os
 import select
 import socket
 from typing import TYPE_CHECKING, Any
-from weakref import WeakSet
+from weakref import WeakSet, WeakValueDictionary
 
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
@@ -71,7 +71,8 @@ class Attachment:
         self._idle: list[Channel] = []
         self._common: CommonChannel | None = None
         self._crowded_until = 0.0
-        self._by_loop: dict[asyncio.AbstractEventLoop, AsyncChannel] = {}
+        # By the loop's id. A loop and its channel keep each other alive, until the program drops the loop.
+        self._by_loop: WeakValueDictionary[int, AsyncChannel] = WeakValueDictionary()
 
     def lend_reader(self, cell: ReaderCell | CopyCell) -> Reader | None:
         """Put the reader into `cell`. The end takes it out again, so that an idle process frees the holder's memory."""
@@ -173,7 +174,7 @@ class Attachment:
     async def ask_async(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
         """See `ask`."""
         loop = asyncio.get_running_loop()
-        channel = self._by_loop.get(loop)
+        channel = self._by_loop.get(id(loop))
         if channel is None or channel.broken:
             try:
                 channel = under_lock(self._lock, self._open_channel_of, loop)
@@ -184,8 +185,7 @@ class Attachment:
         return await channel.ask(kind, request, deadline, is_closed)
 
     def _open_channel_of(self, loop: asyncio.AbstractEventLoop) -> AsyncChannel:
-        self._by_loop = {other: kept for other, kept in self._by_loop.items() if not other.is_closed()}
-        channel = self._by_loop[loop] = AsyncChannel(self._connect())
+        channel = self._by_loop[id(loop)] = AsyncChannel(self._connect())
         return channel
 
     def _connect(self, *, vital: bool = True) -> socket.socket:

@@ -19,7 +19,7 @@ def delete_in_a_thread(store, attachment, connection):
 
 def delete_in_a_task(store, attachment, connection):
     async def delete():
-        attachment._by_loop[asyncio.get_running_loop()] = AsyncChannel(connection)
+        attachment._by_loop[id(asyncio.get_running_loop())] = AsyncChannel(connection)
         return await store.aio.delete("k")
 
     return asyncio.run(delete())

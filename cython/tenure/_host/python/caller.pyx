@@ -32,7 +32,7 @@ cdef class Caller:
 
     cdef object core_call, is_closing, writing
     cdef readonly double call_timeout_s
-    cdef readonly dict inboxes  # by the loop's id; an inbox keeps its loop, so no id is reused
+    cdef readonly dict inboxes  # weak references, by the loop's id; a loop and its inbox keep each other alive
 
     def __init__(self, core_call, is_closing, double call_timeout_s, writing):
         """`core_call` is `GroupCore.call`, or its form for gevent. `writing` is `Call.WRITE`."""
@@ -92,7 +92,8 @@ cdef class Caller:
         if get_running_loop is None:
             from asyncio import get_running_loop
         loop = get_running_loop()
-        cdef LoopInbox inbox = self.inboxes.get(<size_t><void*>loop)
+        reference = self.inboxes.get(<size_t><void*>loop)
+        cdef LoopInbox inbox = None if reference is None else reference()
         if inbox is None:
             inbox = self.new_inbox(loop)
         try:

@@ -6,6 +6,7 @@ from libc.stdint cimport uint64_t
 
 @cython.final
 cdef class LoopInbox:
+    cdef object __weakref__
     cdef readonly object loop       # set only once, so any thread may read it
     cdef object post, wake_host     # methods of the `GroupCore`
     cdef CompletionInbox completions

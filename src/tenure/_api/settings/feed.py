@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import weakref
 import math
 from concurrent import futures
 from functools import partial
@@ -86,7 +87,9 @@ class Feed:
             raise InvalidArgument("callback: expected a function of (before, after)", field="callback") from None
         except ValueError:  # it is compiled, and has no signature
             pass
-        self._live.add_callback(partial(call_back, callback, asyncio._get_running_loop(), this_process().here))
+        loop = asyncio._get_running_loop()
+        find_loop = None if loop is None else weakref.ref(loop)  # the program may drop its loop without closing it
+        self._live.add_callback(partial(call_back, callback, find_loop, this_process().here))
         return callback
 
 
@@ -94,10 +97,11 @@ complete_docstrings(Feed, Feed)
 
 
 def call_back(
-    callback: Callable[..., Any], loop: asyncio.AbstractEventLoop | None, here: Mark, *instances: Any
+    callback: Callable[..., Any], find_loop: weakref.ref[asyncio.AbstractEventLoop] | None, here: Mark, *instances: Any
 ) -> None:
     if not inspect.iscoroutine(result := callback(*instances)):
         return
+    loop = None if find_loop is None else find_loop()
     if loop is None or not here[0] or not loop.is_running():  # a forked child has its parent's loop, which never runs
         asyncio.run(result)
         return

@@ -1,5 +1,6 @@
 from collections.abc import Awaitable, Callable, Generator
 from typing import Any, TypeAlias, TypeVar, final, overload
+from weakref import ref
 
 from typing_extensions import disjoint_base
 
@@ -23,7 +24,7 @@ class Caller:
     @property
     def call_timeout_s(self) -> float: ...
     @property
-    def inboxes(self) -> dict[int, LoopInbox]: ...
+    def inboxes(self) -> dict[int, ref[LoopInbox]]: ...
     def call(self, call: object, kind: int, data: bytes | None, argument: int, deadline_ns: int) -> _Outcome: ...
     def call_async(
         self, call: object, kind: int, data: bytes | None, argument: int, limit_s: float
