@@ -138,7 +138,9 @@ def fence(backend: Backend, deadline: float | None, operation: bytes) -> View | 
 
 def fence_async(backend: Backend, deadline: float | None, operation: bytes) -> Awaitable[View | None]:
     """The asyncio form of `fence`."""
-    return awaited_fence(backend, deadline, operation) if API in modules else backend.fence_async(deadline)
+    if API not in modules or tracer() is None:
+        return backend.fence_async(deadline)
+    return awaited_fence(backend, deadline, operation)
 
 
 async def awaited_fence(backend: Backend, deadline: float | None, operation: bytes) -> View | None:

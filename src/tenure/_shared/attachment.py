@@ -26,7 +26,7 @@ from tenure._version import __version__
 from tenure.engine._runtime.outcome import Code
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from tenure._shared.channels import Reply
     from tenure._shared.descriptors import Descriptor
@@ -171,8 +171,8 @@ class Attachment:
         self._channels.add(channel)
         return channel
 
-    async def ask_async(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
-        """See `ask`."""
+    def ask_async(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Awaitable[Reply]:
+        """See `ask`. This is not a coroutine itself, since each one costs the event loop time."""
         loop = asyncio.get_running_loop()
         channel = self._by_loop.get(id(loop))
         if channel is None or channel.broken:
@@ -181,8 +181,8 @@ class Attachment:
             except OSError as error:
                 if is_from_signal_handler(error):
                     raise
-                return not_sent(error)
-        return await channel.ask(kind, request, deadline, is_closed)
+                return asyncio.sleep(0, not_sent(error))
+        return channel.ask(kind, request, deadline, is_closed)
 
     def _open_channel_of(self, loop: asyncio.AbstractEventLoop) -> AsyncChannel:
         channel = self._by_loop[id(loop)] = AsyncChannel(self._connect())

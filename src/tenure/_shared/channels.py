@@ -12,6 +12,7 @@ import collections
 import contextlib
 import errno
 import itertools
+import math
 import os
 import select
 import socket
@@ -43,6 +44,8 @@ LOST: Reply = (Code.UNKNOWN, 0, 0, b"")
 READ_BYTES = 1 << 16
 STEP_S = 0.25  # between two readings of the clock while waiting: a wait does not count the time of a suspend
 GRACE_S = 0.15  # for the reply to GIVE_UP; a call ends at most 0.2 s after its time limit
+PAUSE_S = 0.01  # between two searches for late calls, so that they cannot fill an event loop's time
+SLACK_S = 0.005  # by which a search may come late, if that saves a timer
 
 
 class Frames:
@@ -228,53 +231,72 @@ class CommonChannel(Frames):
 
 
 class AsyncChannel(Frames):
-    """For the tasks of the running event loop."""
+    """For the tasks of the running event loop.
+
+    The calls share one timer, which looks for late ones at least every `STEP_S`. A call that ends in time leaves the
+    timer alone.
+    """
 
     def __init__(self, connection: socket.socket) -> None:
         super().__init__(connection)
         self._loop = asyncio.get_running_loop()
         self._output = bytearray()
         self._is_writing = False
-        self._pending: dict[int, asyncio.Future[Reply]] = {}
-        self._timers: dict[int, asyncio.TimerHandle] = {}
+        # By tag: the reply, the deadline, and `is_closed`. Once a call is given up: the end of its grace, and None.
+        self._pending: dict[int, tuple[asyncio.Future[Reply], float, Callable[[], bool] | None]] = {}
+        self._check_due = math.inf  # by the loop's clock, which a test may have frozen; deadlines are by `now_s`
         self._loop.add_reader(connection.fileno(), self._read)
 
     async def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
         """Send a request and wait for its reply. Cancelling gives the request up."""
-        if now_s() >= deadline:
+        if (left_s := deadline - now_s()) <= 0:
             return NOT_SENT
         tag = self._tag = self._tag + 1
         reply: asyncio.Future[Reply] = self._loop.create_future()
         try:
-            self._pending[tag] = reply
+            self._pending[tag] = (reply, deadline, is_closed)
             self._send(REQUEST.pack(len(request), kind, tag) + request)
-            self._check_later(tag, deadline, is_closed)  # after sending, so that the member works meanwhile
+            self._check_within(left_s)  # after sending, so that the member works meanwhile
             return await reply
         except asyncio.CancelledError:
             self._send(REQUEST.pack(0, GIVE_UP, tag))
             raise
         finally:
-            if (timer := self._timers.pop(tag, None)) is not None:
-                timer.cancel()
             self._pending.pop(tag, None)
 
-    def _check_later(self, tag: int, deadline: float, is_closed: Callable[[], bool]) -> None:
-        delay_s = min(deadline - now_s(), STEP_S)
-        self._timers[tag] = self._loop.call_later(delay_s, self._check, tag, deadline, is_closed)
+    def _check_within(self, delay_s: float) -> None:
+        """Set the timer, unless it fires soon enough. An overdue timer does not count, since it may have been lost."""
+        now = self._loop.time()
+        due = now + min(delay_s, STEP_S)
+        if not now < self._check_due <= due + SLACK_S:
+            self._loop.call_at(due, self._check, due)
+            self._loop.call_at(due + PAUSE_S, self._check, due)  # Ctrl-C can strike before a callback's first line
+            self._check_due = due
 
-    def _check(self, tag: int, deadline: float, is_closed: Callable[[], bool]) -> None:
+    def _check(self, due: float) -> None:
+        """Give up the calls that are late or whose store was closed, and end those whose grace is over."""
+        if due == self._check_due:
+            self._check_due = math.inf
         if self._output:  # the call that was to send it may have been interrupted
             self._write()
-        if now_s() < deadline and not is_closed():
-            self._check_later(tag, deadline, is_closed)
-        else:
-            self._send(REQUEST.pack(0, GIVE_UP, tag))
-            self._timers[tag] = self._loop.call_later(GRACE_S, self._resolve, tag, LOST)
+        now, earliest = now_s(), math.inf
+        for tag, (reply, deadline, is_closed) in self._pending.copy().items():
+            if is_closed is not None and (now >= deadline or is_closed()):
+                self._send(REQUEST.pack(0, GIVE_UP, tag))
+                deadline = now + GRACE_S
+                self._pending[tag] = (reply, deadline, None)
+            if now < deadline:
+                earliest = min(earliest, deadline)
+            else:
+                self._resolve(tag, LOST)
+                self._pending.pop(tag, None)
+        if self._pending:
+            self._check_within(max(earliest - now, PAUSE_S))
 
     def _resolve(self, tag: int, reply: Reply) -> None:
         waiting = self._pending.get(tag)
-        if waiting is not None and not waiting.done():
-            waiting.set_result(reply)
+        if waiting is not None and not waiting[0].done():
+            waiting[0].set_result(reply)
 
     def _send(self, data: bytes) -> None:
         try:

@@ -6,13 +6,13 @@ that cannot map the store has no replica (rule A10).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from tenure._api.commands import left_of
 from tenure._api.views import count_keys
 from tenure._process.background import background
 from tenure._process.clock import now_s
-from tenure._shared.socket_backend import SocketBackend, SocketMonitor
+from tenure._shared.socket_backend import READ, Attempts, SocketBackend, SocketMonitor
 from tenure._store.reads.lease_reads import ReaderCell
 from tenure.errors import Closed
 
@@ -62,7 +62,7 @@ class MappedBackend(SocketBackend):
     def _reader(self) -> Reader | None:
         """Return the reader of a living member, if there is one now, and let the compiled reads use it."""
         self.check()
-        reader = cast("Reader | None", self._cell.reader)
+        reader: Reader | None = self._cell.reader  # type: ignore[assignment]
         if reader is not None and reader.alive:
             return reader
         attachment = self.link().attachment
@@ -109,7 +109,8 @@ class MappedBackend(SocketBackend):
         """See `Backend`."""
         reader = self._counted_view()
         while reader is None and not self._is_unmapped():
-            reader = self._at(await self.read_index_async(left_of(deadline)))
+            index, _ = await Attempts(self, READ, left_of(deadline)).run_async(b"")
+            reader = self._at(index)
         return reader
 
     def _counted_view(self) -> Reader | None:

@@ -38,14 +38,14 @@ if TYPE_CHECKING:
     from tenure._shared.directory import SharedDirectory
     from tenure._shared.link import Link
 
-__all__ = ["Arguments", "Attempts", "SocketBackend", "SocketMonitor"]
+__all__ = ["READ", "Arguments", "Attempts", "SocketBackend", "SocketMonitor"]
 
 logger = get_logger("tenure.sharing")
 
 OPEN_S = 120.0  # for another process to load the member's data
 ANSWER_S = 0.5  # for the holder's Python threads, on top of a call's own limit
 LONGEST_S = 1e6  # that a socket accepts as its time limit
-WRITE = Call.WRITE  # looking a member up in its enum is slow
+READ, WRITE = Call.READ, Call.WRITE  # looking a member up in its enum is slow
 TRY_AGAIN = {Code.CLOSED, Code.UNKNOWN, Code.GIVEN_UP}
 
 
@@ -119,7 +119,7 @@ class SocketBackend(Backend):
 
     def attachment(self, timeout_s: float | None) -> Attachment:
         """Return the current attachment; during a takeover, wait for the next one."""
-        attempts = Attempts(self, Call.READ, timeout_s)
+        attempts = Attempts(self, READ, timeout_s)
         while (attachment := attempts.link.attachment) is None:
             time.sleep(attempts.failed(Code.CLOSED))
         return attachment
@@ -164,11 +164,11 @@ class SocketBackend(Backend):
 
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `Backend`."""
-        return outcome(Attempts(self, Call.READ, timeout_s).run(encode(command))[1])
+        return outcome(Attempts(self, READ, timeout_s).run(encode(command))[1])
 
     def read_index(self, timeout_s: float | None) -> int:
         """Wait until the member has applied every write that was acknowledged before. Returns its applied index."""
-        return Attempts(self, Call.READ, timeout_s).run(b"")[0]
+        return Attempts(self, READ, timeout_s).run(b"")[0]
 
     # ---------------------------------------------------------------------------------------------------------- asyncio
 
@@ -181,11 +181,7 @@ class SocketBackend(Backend):
 
     async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `Backend`."""
-        return outcome((await Attempts(self, Call.READ, timeout_s).run_async(encode(command)))[1])
-
-    async def read_index_async(self, timeout_s: float | None) -> int:
-        """See `read_index`."""
-        return (await Attempts(self, Call.READ, timeout_s).run_async(b""))[0]
+        return outcome((await Attempts(self, READ, timeout_s).run_async(encode(command)))[1])
 
     # ------------------------------------------------------------------------------------------- calls of the holder
 
@@ -197,7 +193,7 @@ class SocketBackend(Backend):
         """Return the answer of `Holder` to a call."""
         if "timeout" in named:
             named["timeout"] = timeout_seconds(named["timeout"])
-        attempts = Attempts(self, Call.READ, named.get("timeout"))
+        attempts = Attempts(self, READ, named.get("timeout"))
         while True:
             try:
                 return ask_once(
@@ -219,7 +215,7 @@ class SocketMonitor(Monitor[SocketBackend]):
 
     def diagnosis(self) -> str:
         """See `Monitor`."""
-        return Attempts(self.backend, Call.READ, None)._diagnosis(b"")
+        return Attempts(self.backend, READ, None)._diagnosis(b"")
 
     def overview(self) -> Overview:
         """See `Monitor`."""

@@ -1,0 +1,111 @@
+"""The awaited calls of a worker share one timer, and each still ends at its own deadline.
+
+The test plays a holder that does not answer, and moves the clock of the deadlines itself.
+"""
+
+import asyncio
+import contextlib
+import math
+import socket
+from unittest import mock
+
+import pytest
+import uvloop
+from freezegun import freeze_time
+from tests.harness.waiting import HANG_S
+
+from tenure._host.attached.local_front import FENCE, GIVE_UP
+from tenure._shared import channels
+from tenure._shared.channels import GRACE_S, LOST, REPLY, REQUEST, AsyncChannel
+
+
+class Holder:
+    """The far end of a channel."""
+
+    def __init__(self, loop, near, far):
+        async def connect():
+            return AsyncChannel(near)
+
+        far.setblocking(False)
+        self.loop, self.socket, self.now_s = loop, far, 0.0
+        self.channel = self.run(connect())
+
+    def run(self, awaitable):
+        return self.loop.run_until_complete(asyncio.wait_for(awaitable, HANG_S))
+
+    def next_request(self):
+        """Its kind and its tag."""
+        return REQUEST.unpack(self.run(self.loop.sock_recv(self.socket, REQUEST.size)))[1:]
+
+    def take_call(self, deadline, is_closed=lambda: False):
+        task = self.loop.create_task(self.channel.ask(FENCE, b"", deadline, is_closed))
+        assert self.next_request()[0] == FENCE
+        return task
+
+    def answer(self, tag, task):
+        self.socket.send(REPLY.pack(0, 0, tag, 7, 1))
+        assert self.run(task) == (0, 7, 1, b"")
+
+
+@pytest.fixture(params=[asyncio, uvloop], ids=["asyncio", "uvloop"])
+def holder(request, monkeypatch):
+    near, far = socket.socketpair()
+    with near, far, contextlib.closing(request.param.new_event_loop()) as loop:
+        holder = Holder(loop, near, far)
+        monkeypatch.setattr(channels, "now_s", lambda: holder.now_s)
+        yield holder
+
+
+def test_calls_that_end_in_time_set_no_further_timer(holder, monkeypatch):
+    monkeypatch.setattr(channels, "STEP_S", 10 * HANG_S)
+    holder.answer(1, holder.take_call(math.inf))
+    holder.channel._loop = watched = mock.Mock(wraps=holder.loop)
+    for tag in range(2, 20):
+        holder.answer(tag, holder.take_call(math.inf))
+    assert (watched.call_at.call_count, watched.call_later.call_count) == (0, 0)
+
+
+def test_an_earlier_deadline_brings_the_timer_forward_and_ends_only_its_own_call(holder, monkeypatch):
+    monkeypatch.setattr(channels, "STEP_S", 10 * HANG_S)
+    patient, hasty = holder.take_call(math.inf), holder.take_call(0.01)
+    holder.now_s = 0.01
+    assert holder.next_request() == (GIVE_UP, 2)
+    holder.now_s += GRACE_S
+    assert holder.run(hasty) == LOST
+    holder.answer(1, patient)
+
+
+def test_a_call_of_a_closed_store_is_given_up_and_takes_a_reply_within_its_grace(holder):
+    other, closed = holder.take_call(math.inf), holder.take_call(math.inf, is_closed=lambda: True)
+    assert holder.next_request() == (GIVE_UP, 2)
+    holder.answer(2, closed)
+    holder.answer(1, other)
+
+
+def test_a_call_ends_although_ctrl_c_has_struck_the_timer(holder, monkeypatch):
+    check, interruptions = holder.channel._check, []
+
+    def interrupted_check(due):
+        if due == holder.channel._check_due and interruptions:
+            raise interruptions.pop()
+        check(due)
+
+    monkeypatch.setattr(holder.channel, "_check", interrupted_check)
+    call = holder.take_call(0.1)
+    interruptions.append(KeyboardInterrupt)
+    with pytest.raises(KeyboardInterrupt):
+        holder.loop.run_forever()
+    holder.now_s = 0.1
+    assert holder.next_request() == (GIVE_UP, 1)
+    holder.now_s += GRACE_S
+    assert holder.run(call) == LOST
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")  # freezegun inspects every imported module
+def test_a_call_does_not_rely_on_a_timer_that_was_set_while_time_was_frozen(holder):
+    with freeze_time("2024-03-01"):
+        holder.answer(1, holder.take_call(1.0))
+    call = holder.take_call(1.0)
+    holder.now_s = 1.0
+    assert holder.next_request() == (GIVE_UP, 2)
+    holder.answer(2, call)
