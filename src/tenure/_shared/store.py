@@ -6,6 +6,7 @@ from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 from tenure._compat.pickles import pickled_as_part_of
+from tenure._shared.attached_store import AttachedStore
 from tenure._shared.descriptors import fill_standard_streams
 from tenure._shared.directory import SharedDirectory
 from tenure._shared.mapped_backend import MappedBackend
@@ -13,7 +14,6 @@ from tenure._shared.tenants import ENGINE_CHANGES, ENGINE_QUERIES, ENGINE_VALUES
 from tenure._store.reads.lease_reads import LeaseReads
 from tenure.engine._arguments import MemberArguments
 from tenure.engine.native import NativeEngine
-from tenure.store import Store
 
 if TYPE_CHECKING:
     import os
@@ -61,7 +61,7 @@ for _name in ENGINE_QUERIES | ENGINE_CHANGES:
     setattr(SharedEngine, _name, forwarding_method(_name))
 
 
-class SharedStore(Store):
+class SharedStore(AttachedStore):
     """A store whose member runs in some process of this machine. It survives forks, and can be pickled."""
 
     engine: Any  # a `SharedEngine`

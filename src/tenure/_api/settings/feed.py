@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import weakref
 import math
+import weakref
 from concurrent import futures
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar

@@ -11,6 +11,7 @@ from tenure._postgresql.calls import late_error
 from tenure._postgresql.refresher import Refresher, watched_age_s
 from tenure._postgresql.store import InPostgres
 from tenure._process.forks import PerProcess
+from tenure._shared.attached_store import AttachedStore
 from tenure._shared.descriptors import fill_standard_streams
 from tenure._shared.mapped_backend import MappedBackend, MappedMonitor
 from tenure._shared.postgresql.front import LEASING
@@ -111,7 +112,7 @@ class SharedCopyMonitor(MappedMonitor):
         return super().state_hash()
 
 
-class SharedPostgresStore(InPostgres):
+class SharedPostgresStore(InPostgres, AttachedStore):
     """A store whose copy is in some process of this machine. It survives forks."""
 
     _backend: SharedCopyBackend
