@@ -16,7 +16,7 @@ from tenure._core.state_lock import BUSY
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure.config import as_seconds
-from tenure.coordinator._backend import awaited
+from tenure.coordinator._capabilities import awaited
 from tenure.errors import Closed, InvalidArgument, Timeout
 
 if TYPE_CHECKING:

@@ -12,15 +12,17 @@ has been reported. An engine must commit nothing while the target can still take
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.lease import Lease
+from tenure.config import timeout_seconds
+from tenure.coordinator._capabilities import awaited
 from tenure.engine.protocol import State
 from tenure.errors import Closed, MemberFailed, NotLeader
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Iterator
 
     from tenure.config import Duration
     from tenure.engine.aio import AsyncEngine
@@ -39,19 +41,37 @@ class Observation(NamedTuple):
 
 
 class OwnLease:
-    """A lease word, and the rules that extend it. Any thread."""
+    """Offers the engine's own calls, passes them on, and extends a lease word by those that succeed. Any thread."""
 
-    def __init__(self, engine: Engine, provider: LeaseProvider) -> None:
+    def __init__(self, current_engine: Callable[[], Engine]) -> None:
+        """Each call asks for the engine anew, since a test may replace `coordinator.engine` with a wrapper."""
         self.lease = Lease()
-        self._engine = engine
-        self._provider = provider
+        self._current_engine = current_engine
+        self._engine = current_engine()
+        self._provider = provider = cast("LeaseProvider", self._engine)
         self._granularity_ns = max(1, granularity_ns())
         self._losses = 0
         # A compiled engine withdraws the word itself, and calls other callbacks later.
         self._deregister = [provider.register_leader_loss_callback(fn) for fn in (self._count_loss, self.lease)]
         self._observed = Observation(self._leading_term(), 0)
 
-    def try_read(self) -> int | None:
+    def propose(self, data: bytes, *, timeout: Duration | None, **how: Any) -> ProposalResult:
+        """See `Engine`."""
+        with self.committing() as committed:
+            committed(result := self._current_engine().propose(data, timeout=timeout_seconds(timeout), **how))
+        return result
+
+    def linearizable_read(self, *, timeout: float | None) -> int:
+        """See `Engine`."""
+        with self.confirming():
+            return self._current_engine().linearizable_read(timeout=timeout)
+
+    @property
+    def aio(self) -> AsyncOwnLease:
+        """The same calls for asyncio. Raises `InvalidArgument` if the engine has none."""
+        return AsyncOwnLease(self, awaited(self._current_engine()))
+
+    def try_lease_read(self) -> int | None:
         """The applied index, loaded after the word and the clock; None without a lease."""
         return self._provider.applied_index if self.lease.valid() else None
 
@@ -70,14 +90,6 @@ class OwnLease:
         except (NotLeader, MemberFailed, Closed):
             self.lease.invalidate()
             raise
-
-    async def propose_async(
-        self, engine: AsyncEngine, command: bytes, timeout_s: Duration | None, how: Mapping[str, Any]
-    ) -> ProposalResult:
-        """Await a proposal inside `committing`."""
-        with self.committing() as committed:
-            committed(result := await engine.propose(command, timeout=timeout_s, **how))
-        return result
 
     @contextlib.contextmanager
     def confirming(self) -> Iterator[None]:
@@ -124,3 +136,19 @@ class OwnLease:
             return NOT_LEADING
         self._observed = Observation(term, losses)
         return term
+
+
+class AsyncOwnLease(NamedTuple):
+    """The calls of `OwnLease` for asyncio."""
+
+    own: OwnLease
+    engine: AsyncEngine
+
+    async def propose(self, data: bytes, **how: Any) -> ProposalResult:
+        with self.own.committing() as committed:
+            committed(result := await self.engine.propose(data, **how))
+        return result
+
+    async def linearizable_read(self, **how: Any) -> int:
+        with self.own.confirming():
+            return await self.engine.linearizable_read(**how)

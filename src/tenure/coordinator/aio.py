@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from tenure.config import timeout_seconds
 from tenure.coordinator._backend import Dispatcher
+from tenure.coordinator._capabilities import has_aio
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -37,7 +38,7 @@ class AsyncCoordinator:
 
     def __init__(self, coordinator: BlockingCoordinator) -> None:
         self._coordinator = coordinator
-        self._needs_threads = getattr(coordinator.engine, "aio", None) is None
+        self._needs_threads = not has_aio(coordinator.engine)
 
     async def dispatch(self, command: bytes, *, timeout: Duration | None = None) -> ProposalResult:  # noqa: ASYNC109
         """Replicate a command, and return the state machine's answer once the command was applied here.

@@ -13,27 +13,25 @@ them.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import inspect
 from datetime import timedelta
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from tenure._core.applied_index import AppliedIndex
-from tenure._core.fence import ClosableFence, Fence, FencedRead
+from tenure._core.fence import ClosableFence, Fence
 from tenure._core.lease import Lease
-from tenure._core.read_source import ReadHandle, ReadSource
 from tenure._core.state_lock import BUSY, LeasedRead
 from tenure._core.state_machine import NativeMachine
 from tenure._docstrings import complete_docstrings
-from tenure._process.fork_gate import get_logger
 from tenure.config import refuse, timeout_seconds
-from tenure.coordinator._backend import MemberBackend, awaited
+from tenure.coordinator import _capabilities as capabilities
+from tenure.coordinator._backend import MemberBackend
 from tenure.coordinator._machine_reads import MachineReads
 from tenure.coordinator._own_lease import OwnLease
 from tenure.coordinator.aio import AsyncCoordinator
 from tenure.engine.group import GroupEngine
-from tenure.engine.protocol import LeaseProvider, LeaseReader
+from tenure.engine.protocol import LeaseReader
 from tenure.errors import Closed, InvalidArgument
 
 if TYPE_CHECKING:
@@ -41,18 +39,16 @@ if TYPE_CHECKING:
 
     from tenure._api.keyvalue import KeyValue
     from tenure._api.transactions import Transaction
+    from tenure._core.read_source import ReadHandle
     from tenure.config import Duration
     from tenure.engine.group import LeaseRead, TryRead
     from tenure.engine.protocol import Engine, ProposalResult
 
 __all__ = ["Coordinator"]
 
-logger = get_logger("tenure.coordinator")
-
 T = TypeVar("T")
 
 ONCE: Mapping[str, Any] = {"once": True}
-LEASE_PROVIDER_NAMES = ("lease_duration_ns", "applied_index", "register_leader_loss_callback")
 
 
 class Coordinator:
@@ -90,47 +86,56 @@ class Coordinator:
             close_engine: whether `close` closes the engine as well.
             forward: whether a member that does not lead passes writes on to the leader; False: they raise `NotLeader`.
         """
-        if machine is not None and machine is not getattr(engine, "state_machine", machine):
-            raise InvalidArgument("machine: the engine uses a different state machine; leave it out", field="machine")
+        self._machine: Any = capabilities.state_machine_of(engine, machine)
         self.engine = engine
-        self._machine: Any = getattr(engine, "state_machine", machine)
         self._kv: KeyValue | None = None
         self._close_engine = close_engine
-        # an engine that never forwards need not accept this keyword
-        self.how: Mapping[str, Any] = {} if forward else {"forward": False}
-        self._repeats = forward and takes_deduplicated(engine) and not hasattr(engine, "_guarded_machine")
-        self._how_once = ONCE if self._repeats else self.how
         self._closed = False
         self._has_closed_engine = False
         self._unwatch: list[Callable[[], None]] = []
-        self._own: OwnLease | None = None
+        self.how: Mapping[str, Any] = {} if forward else {"forward": False}  # not every engine accepts this keyword
+        self._repeats = forward and capabilities.can_deduplicate(engine)
+        self._how_once = ONCE if self._repeats else self.how
         self.fence: ClosableFence | None = None
-        duration_ns = lease_duration_ns_of(engine)
-        compiled = getattr(engine.try_lease_read, "__self__", None) if isinstance(engine, LeaseReader) else None
-        self._handle = read_handle_of(engine, compiled)
-        if duration_ns > 0 and isinstance(engine, LeaseReader):
-            self.lease_read = lease_read_of(engine)
-            self.try_lease_read = engine.try_lease_read
-            if isinstance(compiled, Fence):  # an engine that wraps another must see each read
-                self.fence = ClosableFence(compiled, self._handle)
-        elif duration_ns > 0 and isinstance(engine, LeaseProvider):
-            self._own = OwnLease(engine, engine)
-            self.lease_read = self._read_by_own_lease
-            self.try_lease_read = self._own.try_read
+
+        has_lease = capabilities.lease_duration_ns_of(engine) > 0
+        self._bind_lease_reads(engine, has_lease)
+        self._bind_compiled_reads(engine, has_lease)
+        self._bind_machine_reads(engine)
+
+    def _bind_lease_reads(self, engine: Engine, has_lease: bool) -> None:
+        """Use no lease, the engine's lease, or one of our own. That one takes the calls in place of the engine."""
+        self._own: OwnLease | None = None
+        if not has_lease:
+            self.lease_read, self.try_lease_read = self._read_by_quorum, no_lease
+        elif isinstance(engine, LeaseReader):
+            self.lease_read, self.try_lease_read = capabilities.lease_read_of(engine), engine.try_lease_read
         else:
-            self.lease_read = self._read_by_quorum
-            self.try_lease_read = no_lease
-            if isinstance(compiled, Fence):  # this fence never holds, but compiled reads with `max_age` need no lease
-                self.fence = ClosableFence(Fence(Lease(), AppliedIndex()), self._handle)
-        has_grants = duration_ns > 0 and isinstance(compiled, Fence)
-        self.try_local_read = compiled.try_local_read if has_grants and compiled else self.try_lease_read
+            self._own = OwnLease(lambda: self.engine)
+            self.lease_read, self.try_lease_read = self._read_by_own_lease, self._own.try_lease_read
+        self.try_local_read = self.try_lease_read
+
+    def _bind_compiled_reads(self, engine: Engine, has_lease: bool) -> None:
+        """Offer the engine's compiled fence, if it has one, to the store and to the C interface."""
+        compiled = capabilities.compiled_fence_of(engine)
+        self._handle = capabilities.read_handle_of(engine, compiled)
+        if compiled is not None and has_lease:
+            self.fence = ClosableFence(compiled, self._handle)
+            self.try_local_read = compiled.try_local_read
+        elif compiled is not None:  # this fence never holds, but compiled reads with `max_age` need no lease
+            self.fence = ClosableFence(Fence(Lease(), AppliedIndex()), self._handle)
+
+    def _bind_machine_reads(self, engine: Engine) -> None:
+        """Prepare `read` for a state machine in Python."""
+        guarded = capabilities.guarded_machine_of(engine)
         self._reads: MachineReads | None = None
         self._try_read: Callable[..., Any] = busy  # `read` if that need not wait, else `BUSY`
-        if (guarded := getattr(engine, "_guarded_machine", None)) is not None:
-            self._reads = MachineReads(engine, guarded, self.try_local_read)
-            if self.fence is not None:
-                self._try_read = LeasedRead(self.fence, guarded.lock, busy).read
-            if self.fence is not None and type(self).read is Coordinator.read:  # a subclass keeps its own method
+        if guarded is None:
+            return
+        self._reads = MachineReads(engine, guarded, self.try_local_read)
+        if self.fence is not None:
+            self._try_read = LeasedRead(self.fence, guarded.lock, busy).read
+            if type(self).read is Coordinator.read:  # a subclass keeps its own method
                 vars(self).setdefault("read", LeasedRead(self.fence, guarded.lock, self._reads.read).read)
 
     # ------------------------------------------------------------------------------------------------------ writes
@@ -171,9 +176,7 @@ class Coordinator:
             return self.dispatch(request, timeout=timeout)
         if self._closed:
             self.check()
-        if self._own is not None:
-            return self._propose(request, timeout_seconds(timeout), ONCE)
-        engine: Any = self.engine
+        engine: Any = self._own or self.engine
         result: ProposalResult = engine.propose(request, timeout=timeout, once=True)
         return result
 
@@ -188,11 +191,7 @@ class Coordinator:
         return await self._propose_async(request, timeout_s, self._how_once)
 
     def _propose(self, command: bytes, timeout_s: float | None, how: Mapping[str, Any]) -> ProposalResult:
-        if self._own is None:
-            return self.engine.propose(command, timeout=timeout_s, **how)
-        with self._own.committing() as committed:
-            committed(result := self.engine.propose(command, timeout=timeout_s, **how))
-        return result
+        return (self._own or self.engine).propose(command, timeout=timeout_s, **how)
 
     def _propose_async(
         self, command: bytes, timeout_s: Duration | None, how: Mapping[str, Any]
@@ -200,9 +199,7 @@ class Coordinator:
         """Not a coroutine itself, since each one between a task and its future costs the event loop time."""
         if self._closed:
             self.check()
-        if self._own is not None:
-            return self._own.propose_async(awaited(self.engine), command, timeout_s, how)
-        return awaited(self.engine).propose(command, timeout=timeout_s, **how)
+        return capabilities.awaited(self._own or self.engine).propose(command, timeout=timeout_s, **how)
 
     # ------------------------------------------------------------------------------------------------------- reads
 
@@ -265,17 +262,10 @@ class Coordinator:
         self._check_may_wait("linearizable_read")
         if isinstance(timeout, timedelta):
             timeout = timeout.total_seconds()
-        if self._own is None:
-            return self.engine.linearizable_read(timeout=timeout)
-        with self._own.confirming():
-            return self.engine.linearizable_read(timeout=timeout)
+        return (self._own or self.engine).linearizable_read(timeout=timeout)
 
     async def _confirm_async(self, timeout_s: float | None) -> int:
-        engine = awaited(self.engine)
-        if self._own is None:
-            return await engine.linearizable_read(timeout=timeout_s)
-        with self._own.confirming():
-            return await engine.linearizable_read(timeout=timeout_s)
+        return await capabilities.awaited(self._own or self.engine).linearizable_read(timeout=timeout_s)
 
     def _read_handle(self) -> ReadHandle:
         """The handle for `tenure_fence_from_object`. It is closed with the fence."""
@@ -440,50 +430,6 @@ class Coordinator:
 
 
 complete_docstrings(AsyncCoordinator, Coordinator)
-
-
-def lease_duration_ns_of(engine: Engine) -> int:
-    """Return the lease that a quorum grants, or 0. Warns about an engine that offers only a part of `LeaseProvider`."""
-    if isinstance(engine, LeaseProvider):
-        return engine.lease_duration_ns
-    if getattr(engine, "lease_duration_ns", 0):
-        lacking = [name for name in LEASE_PROVIDER_NAMES if inspect.getattr_static(engine, name, None) is None]
-        logger.warning(
-            "every read asks a quorum: for a lease, %s must define %s", type(engine).__name__, " and ".join(lacking)
-        )
-    return 0
-
-
-def lease_read_of(engine: LeaseReader) -> LeaseRead:
-    """Return the engine's own `lease_read`, or a wrapper if it takes its timeout only by name, as it may."""
-    own: Any = engine.lease_read
-    with contextlib.suppress(TypeError, ValueError):  # a compiled function need not have a signature
-        if (
-            isinstance(getattr(own, "__self__", None), FencedRead)
-            or "timeout" in inspect.signature(own).bind(1).arguments
-        ):
-            return cast("LeaseRead", own)
-
-    def lease_read(timeout: Duration | None = None) -> int:
-        """Prepare a linearizable read by the engine's lease, or else by a quorum. Returns the applied index."""
-        return engine.lease_read(timeout=None if timeout is None else timeout_seconds(timeout))
-
-    return lease_read
-
-
-def takes_deduplicated(engine: Engine) -> bool:
-    """Whether the engine can resend a request with deduplication. tenure's own can, and wrappers may."""
-    try:
-        inspect.signature(engine.propose).bind(b"", once=True)
-    except TypeError:
-        return False
-    return True
-
-
-def read_handle_of(engine: Engine, fence: object) -> ReadHandle:
-    """A new handle of the C interface. It always asks unless the engine's fence is compiled."""
-    make = getattr(engine, "_read_handle", None) if isinstance(fence, Fence) else None
-    return ReadHandle(ReadSource()) if make is None else make()
 
 
 def busy(*_: object, **__: object) -> object:

@@ -80,6 +80,35 @@ def test_an_aio_that_is_replaced_later_is_called(tmp_path):
         assert wrapper.propose.call_count == 1
 
 
+class WithoutLeaseReads:
+    """Hides that an engine keeps a lease, so that the coordinator keeps its own."""
+
+    def __init__(self, engine):
+        self.engine = engine
+        self.lease_duration_ns = engine.lease_duration_ns
+        self.register_leader_loss_callback = engine.register_leader_loss_callback
+
+    applied_index = property(lambda self: self.engine.applied_index)
+    try_lease_read = None
+
+    def __getattr__(self, name):
+        return getattr(self.engine, name)
+
+
+@pytest.mark.parametrize("keeps_the_lease", [False, True])
+def test_an_engine_that_is_replaced_later_is_called(tmp_path, keeps_the_lease):
+    engine = open_engine(tmp_path)
+    with Coordinator(WithoutLeaseReads(engine) if keeps_the_lease else engine) as coordinator:
+        assert (coordinator._own is not None) == keeps_the_lease
+        write_both_ways(coordinator.kv)
+        with mock.patch.object(coordinator, "engine", wraps=engine) as wrapper:
+            assert (coordinator.kv.increment("n"), asyncio.run(coordinator.kv.aio.increment("n"))) == (3, 4)
+            coordinator.linearizable_read()
+            asyncio.run(coordinator.aio.linearizable_read())
+        called = [name for name, _, _ in wrapper.method_calls]
+        assert called == ["propose", "aio.propose", "linearizable_read", "aio.linearizable_read"]
+
+
 def test_a_closed_coordinator_refuses_writes_to_its_open_engine(tmp_path):
     with open_engine(tmp_path) as engine:
         with Coordinator(engine, close_engine=False) as coordinator:

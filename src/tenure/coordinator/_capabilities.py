@@ -1,0 +1,114 @@
+"""What an engine can do beyond the protocol `Engine`.
+
+An engine may be one of tenure's own, a wrapper around one, or an adapter to another library. Only this module inspects
+its attributes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+from typing import TYPE_CHECKING, Any, cast
+
+from tenure._core.fence import Fence, FencedRead
+from tenure._core.read_source import ReadHandle, ReadSource
+from tenure._process.fork_gate import get_logger
+from tenure.config import timeout_seconds
+from tenure.engine.protocol import LeaseProvider, LeaseReader
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from tenure.config import Duration
+    from tenure.engine._runtime.guarded_machine import GuardedMachine
+    from tenure.engine.aio import AsyncEngine
+    from tenure.engine.group import LeaseRead
+    from tenure.engine.protocol import Engine
+
+logger = get_logger("tenure.coordinator")
+
+LEASE_PROVIDER_NAMES = ("lease_duration_ns", "applied_index", "register_leader_loss_callback")
+
+
+def state_machine_of(engine: Engine, given: object) -> object:
+    """Return the engine's state machine, or `given` if the engine does not show it. They must not differ."""
+    machine = getattr(engine, "state_machine", given)
+    if given is not None and given is not machine:
+        raise InvalidArgument("machine: the engine uses a different state machine; leave it out", field="machine")
+    return machine
+
+
+def guarded_machine_of(engine: Engine) -> GuardedMachine | None:
+    """Return a state machine in Python with its lock, if one of tenure's engines runs one."""
+    return getattr(engine, "_guarded_machine", None)
+
+
+def has_directory(engine: Engine) -> bool:
+    """Whether the engine shows its cluster, directory and addresses, as tenure's own do."""
+    return all(hasattr(engine, name) for name in ("cluster", "directory", "_addresses"))
+
+
+def has_aio(engine: Engine) -> bool:
+    """Whether the engine has calls for asyncio."""
+    return getattr(engine, "aio", None) is not None
+
+
+def awaited(engine: object) -> AsyncEngine:
+    """Return an engine's calls for asyncio.
+
+    Raises:
+        InvalidArgument: it has none.
+    """
+    found: AsyncEngine | None = getattr(engine, "aio", None)
+    if found is None:
+        raise InvalidArgument("this engine has no calls for asyncio", field="engine")
+    return found
+
+
+def lease_duration_ns_of(engine: Engine) -> int:
+    """Return the lease that a quorum grants, or 0. Warns about an engine that offers only a part of `LeaseProvider`."""
+    if isinstance(engine, LeaseProvider):
+        return engine.lease_duration_ns
+    if getattr(engine, "lease_duration_ns", 0):
+        lacking = [name for name in LEASE_PROVIDER_NAMES if inspect.getattr_static(engine, name, None) is None]
+        logger.warning(
+            "every read asks a quorum: for a lease, %s must define %s", type(engine).__name__, " and ".join(lacking)
+        )
+    return 0
+
+
+def lease_read_of(engine: LeaseReader) -> LeaseRead:
+    """Return the engine's own `lease_read`, or a wrapper if it takes its timeout only by name, as it may."""
+    own: Any = engine.lease_read
+    with contextlib.suppress(TypeError, ValueError):  # a compiled function need not have a signature
+        if (
+            isinstance(getattr(own, "__self__", None), FencedRead)
+            or "timeout" in inspect.signature(own).bind(1).arguments
+        ):
+            return cast("LeaseRead", own)
+
+    def lease_read(timeout: Duration | None = None) -> int:
+        """Prepare a linearizable read by the engine's lease, or else by a quorum. Returns the applied index."""
+        return engine.lease_read(timeout=None if timeout is None else timeout_seconds(timeout))
+
+    return lease_read
+
+
+def can_deduplicate(engine: Engine) -> bool:
+    """Whether the engine can resend a request with deduplication. tenure's own can, and wrappers may."""
+    try:
+        inspect.signature(engine.propose).bind(b"", once=True)
+    except TypeError:
+        return False
+    return not hasattr(engine, "_guarded_machine")  # only the built-in store recognises a repeated request
+
+
+def compiled_fence_of(engine: Engine) -> Fence | None:
+    """Return the fence behind `try_lease_read`. An engine that wraps that method has none: it must see each read."""
+    owner = getattr(engine.try_lease_read, "__self__", None) if isinstance(engine, LeaseReader) else None
+    return owner if isinstance(owner, Fence) else None
+
+
+def read_handle_of(engine: Engine, fence: Fence | None) -> ReadHandle:
+    """A new handle of the C interface. It always asks unless the engine's fence is compiled."""
+    make = None if fence is None else getattr(engine, "_read_handle", None)
+    return ReadHandle(ReadSource()) if make is None else make()
