@@ -54,6 +54,23 @@ def test_locks_limits_and_cached_functions(store):
     check_that_its_loop_is_freed(request)
 
 
+@pytest.mark.parametrize("make", [lambda aio: aio.lock("role"), lambda aio: aio.semaphore("role", 1)])
+def test_a_task_that_holds_a_lock_is_not_collected(make):
+    async def hold(entered):
+        async with make(store.aio):
+            entered.set()
+            await asyncio.Event().wait()
+
+    async def main():
+        find_task = weakref.ref(asyncio.create_task(hold(entered := asyncio.Event())))
+        await entered.wait()
+        collect_garbage()
+        assert find_task() is not None
+
+    with tenure.open("memory://") as store:
+        asyncio.run(main())
+
+
 def test_a_callback_of_settings():
     async def request():
         tenure.feed_of(flags).on_change(lambda before, after: seen.append(after.beta))

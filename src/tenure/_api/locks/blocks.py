@@ -15,6 +15,7 @@ import contextvars
 import opcode
 import sys
 import threading
+import weakref
 from functools import partial
 from types import MethodType
 from typing import TYPE_CHECKING, Any
@@ -22,7 +23,6 @@ from typing import TYPE_CHECKING, Any
 from tenure._process.greenlets import gevent_monkey
 
 if TYPE_CHECKING:
-    import weakref
     from collections.abc import Callable
 
 __all__ = ["Block", "Caller", "Entry", "ExitOfBlock"]
@@ -75,18 +75,27 @@ class ExitOfBlock:
 
 
 class Caller:
-    """Identifies the current thread or greenlet, and its asyncio task if there is one."""
+    """Identifies the current thread or greenlet, and its asyncio task if there is one.
 
-    __slots__ = ("task", "thread")
+    A lock object remembers its last caller. So the reference to the task is weak, or it would keep an event loop alive.
+    """
+
+    __slots__ = ("_task", "thread")
 
     def __init__(self) -> None:
         self.thread = threading.get_ident()
         loop = asyncio._get_running_loop()
-        self.task = None if loop is None else asyncio.current_task(loop)
+        task = None if loop is None else asyncio.current_task(loop)
+        self._task = None if task is None else weakref.ref(task)
+
+    @property
+    def task(self) -> asyncio.Task[Any] | None:
+        """The caller's task. An open `Block` keeps it alive."""
+        return None if self._task is None else self._task()
 
     def is_like(self, other: Caller) -> bool:
         """Whether `other` is the same thread or greenlet as this caller, and the same asyncio task."""
-        return self.thread == other.thread and self.task is other.task
+        return self.thread == other.thread and self._task == other._task
 
 
 def life_of_caller() -> Callable[[], bool]:
@@ -106,7 +115,7 @@ class Block:
 
     def __init__(self, entry: Entry, *, reenters: bool) -> None:
         self.caller = Caller()
-        self.entries = {entry: None}
+        self.entries = {entry: self.caller.task}  # a task that holds a lock must not be collected
         self._token = entering.set(None) if reenters else None
         self._is_alive = life_of_caller() if entry.exit is None and self.caller.task is None else None
         entry.block = self
@@ -117,7 +126,8 @@ class Block:
         It never re-enters. Any thread.
         """
         block = Block.__new__(Block)
-        block.caller, block.entries, block._token, block._is_alive = self.caller, {entry: None}, None, self._is_alive
+        block.caller, block._token, block._is_alive = self.caller, None, self._is_alive
+        block.entries = {entry: self.caller.task}
         return block
 
     def is_open(self) -> bool:
@@ -171,7 +181,7 @@ class Block:
     def add(self, entry: Entry) -> None:
         """Add the entry of a nested `with`, which re-enters the lock."""
         entry.block = self
-        self.entries[entry] = None
+        self.entries[entry] = self.caller.task
 
     def remove(self, entry: Entry | None) -> bool:
         """Remove an entry. Returns whether that has ended the block.
@@ -181,4 +191,4 @@ class Block:
         if entry is None:
             present = list(self.entries)
             entry = ([one for one in present if one.exit is None] or present or [Entry()])[-1]
-        return self.entries.pop(entry, False) is None and not self.is_open()
+        return self.entries.pop(entry, False) is not False and not self.is_open()
