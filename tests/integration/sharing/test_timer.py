@@ -11,7 +11,7 @@ from unittest import mock
 
 import pytest
 import uvloop
-from freezegun import freeze_time
+from tests.harness.frozen_time import frozen_time
 from tests.harness.waiting import HANG_S
 
 from tenure._host.attached.local_front import FENCE, GIVE_UP
@@ -101,9 +101,8 @@ def test_a_call_ends_although_ctrl_c_has_struck_the_timer(holder, monkeypatch):
     assert holder.run(call) == LOST
 
 
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")  # freezegun inspects every imported module
 def test_a_call_does_not_rely_on_a_timer_that_was_set_while_time_was_frozen(holder):
-    with freeze_time("2024-03-01"):
+    with frozen_time():
         holder.answer(1, holder.take_call(1.0))
     call = holder.take_call(1.0)
     holder.now_s = 1.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from freezegun import freeze_time
+from tests.harness.frozen_time import frozen_time
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
@@ -14,18 +14,12 @@ from tests.integration.store.ways import WAYS
 from tenure._process.background import background
 from tenure.errors import OutcomeUnknown, Timeout
 
-# freezegun inspects every imported module, and some of them warn about their deprecated names.
-pytestmark = [pytest.mark.system, pytest.mark.filterwarnings("ignore::DeprecationWarning")]
-
-
-def frozen():
-    """The harness keeps the real clock, so that its waits still end."""
-    return freeze_time("2024-03-01", ignore=["tests.harness.waiting"])
+pytestmark = pytest.mark.system
 
 
 @pytest.mark.parametrize("way", WAYS)
 def test_reads_and_writes_succeed(tmp_path, way):
-    with WAYS[way].open(tmp_path / "data") as store, frozen():
+    with WAYS[way].open(tmp_path / "data") as store, frozen_time():
         assert store.increment("visits", timeout=HANG_S) == 1
         assert store.get("visits", timeout=HANG_S) == b"1"
         assert asyncio.run(store.aio.increment("visits", timeout=HANG_S)) == 2
@@ -36,7 +30,7 @@ def test_the_calls_of_an_engine_succeed(tmp_path):
     with LocalCluster(3, directory=tmp_path) as cluster:
         leader, (first, second) = cluster.leading_engine(), cluster.follower_ids()
         cluster.leader["coupon"] = b"10%"
-        with frozen():
+        with frozen_time():
             index = leader.linearizable_read(timeout=HANG_S)
             leader.verify_leader()
             assert leader.take_snapshot() >= index
@@ -47,7 +41,7 @@ def test_the_calls_of_an_engine_succeed(tmp_path):
 def test_without_a_quorum_the_lease_ends_and_blocking_calls_time_out(tmp_path):
     with LocalCluster(3, directory=tmp_path, config=SHORT_PROMISES) as cluster:
         store, followers = cluster.leader, cluster.follower_ids()
-        with frozen():
+        with frozen_time():
             for follower in followers:
                 cluster.kill(follower)
             with pytest.raises((OutcomeUnknown, Timeout)):
@@ -59,5 +53,5 @@ def test_without_a_quorum_the_lease_ends_and_blocking_calls_time_out(tmp_path):
 
 def test_the_timers_of_the_background_thread_keep_running():
     """They renew locks, and repeat requests to PostgreSQL."""
-    with frozen():
+    with frozen_time():
         assert background().run(lambda: asyncio.sleep(0.01, "awake"), HANG_S) == "awake"
