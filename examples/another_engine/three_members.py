@@ -1,0 +1,68 @@
+"""Runs tenure's coordinator over three members of PySyncObj. The arguments are their addresses."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import tempfile
+from typing import TYPE_CHECKING
+
+from pysyncobj_engine import PySyncObjEngine
+
+from tenure.coordinator import Coordinator
+from tenure.errors import OutcomeUnknown
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from tenure.engine import Command
+
+
+class Register:
+    """A state machine that holds one value. Each command replaces it."""
+
+    value = b""
+
+    def apply(self, batch: Sequence[Command]) -> list[None]:
+        """Keep the last command."""
+        self.value = batch[-1].data
+        return [None] * len(batch)
+
+    def snapshot(self) -> list[bytes]:
+        """Return the value."""
+        return [self.value]
+
+    def restore(self, pieces: Iterable[bytes]) -> None:
+        """Take the value from a snapshot."""
+        self.value = b"".join(pieces)
+
+
+def write(coordinator: Coordinator, value: bytes) -> None:
+    """Set the value. An election can lose the answer, but this program has one writer, so it can try again."""
+    with contextlib.suppress(OutcomeUnknown):
+        coordinator.dispatch(value)
+        return
+    coordinator.dispatch(value)
+
+
+def read(coordinator: Coordinator) -> bytes:
+    """Return the current value, on any member."""
+    coordinator.lease_read()  # asks a quorum, since this engine offers no lease
+    with coordinator.engine.lock:
+        return coordinator.engine.state_machine.value
+
+
+def main(addresses: Sequence[str]) -> None:
+    """Write through one member, stop it, and read on the other two."""
+    members = dict(enumerate(addresses, start=1))
+    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
+        engines = (PySyncObjEngine(Register(), f"{folder}/{id}", id, members) for id in members)
+        first, *others = (stack.enter_context(Coordinator(engine)) for engine in engines)
+        write(first, b"hello")
+        first.close()
+        for other in others:
+            print("member", other.engine.member_id, "reads", read(other))
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:] or ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"])
