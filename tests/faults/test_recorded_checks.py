@@ -1,6 +1,6 @@
-"""This build reads what release fb06f1ce was the first to store.
+"""This build reads what release fb06f1ce was the first to store, and the same from ad8c931b, which added no format.
 
-The sample has the mark of how far a log was synced, a directory that `tenure recover` has salvaged, calls that carry
+Each sample has the mark of how far a log was synced, a directory that `tenure recover` has salvaged, calls that carry
 checks of answers, local attributes, and the layouts of pydantic and attrs. Each of its processes was killed. Its
 pickles name classes of `__main__`.
 """
@@ -45,9 +45,9 @@ class Doubling(Counter):
     step = 2
 
 
-@pytest.fixture
-def sample(tmp_path):
-    return Sample("fb06f1ce", tmp_path)
+@pytest.fixture(params=["fb06f1ce", "ad8c931b"])
+def sample(request, tmp_path):
+    return Sample(request.param, tmp_path)
 
 
 def texts(store):
