@@ -25,13 +25,26 @@ export CCACHE_SLOPPINESS := include_file_ctime,include_file_mtime
 endif
 endif
 
+# Each of these stops with the remedy if the interpreter $(1) is not suitable.
+CHECK_VERSION = $(1) -c 'import sys; sys.version_info >= (3, 11) or sys.exit("tenure needs Python 3.11 or later: make PYTHON=...")'
+CHECK_VENV = $(1) -c 'import venv, ensurepip' 2>/dev/null || $(1) -c 'import sys; sys.exit("$(NO_VENV)" % sys.version_info[1])'
+NO_VENV := tenure needs the modules venv and ensurepip. On Debian and Ubuntu: apt install python3-venv \
+	(or python3.%d-venv, if this is not the default Python).
+
+# Creates the virtual environment $(1), or completes it: it has no pip if uv made it, or if `venv` failed or was interrupted.
+define ENVIRONMENT
+@test -x $(1)/bin/python || { $(call CHECK_VERSION,$(PYTHON)) && ($(call CHECK_VENV,$(PYTHON))); }
+test -x $(1)/bin/python || $(PYTHON) -m venv $(1)
+@$(call CHECK_VERSION,$(1)/bin/python)
+@test -x $(1)/bin/pip || { ($(call CHECK_VENV,$(1)/bin/python)) && $(1)/bin/python -m ensurepip --default-pip; }
+endef
+
 .PHONY: build test test-system unit faults lint ruff format tsan asan dist clean
 .DEFAULT_GOAL := build
 
 # The environment: this package, editable and not yet compiled, and what `make test` needs. Made anew when its inputs change.
 $(READY): pyproject.toml setup.py
-	$(PYTHON) -c 'import sys; assert sys.version_info >= (3, 11), "tenure needs Python 3.11 or later: make PYTHON=..."'
-	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	$(call ENVIRONMENT,$(VENV))
 	$(BIN)/python -m pip install --quiet --upgrade 'pip>=25.1'
 	$(BIN)/python -m pip install --quiet --prefer-binary $(GROUPS)
 	TENURE_ONLY=nothing $(BIN)/python -m pip install --quiet --no-build-isolation --editable .
@@ -87,7 +100,7 @@ docs: $(VENV)/docs
 	NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs build
 
 $(VENV)/docs: pyproject.toml
-	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	$(call ENVIRONMENT,$(VENV))
 	$(BIN)/python -m pip install --quiet --upgrade 'pip>=25.1'
 	$(BIN)/python -m pip install --quiet --prefer-binary --group docs
 	touch $@
@@ -103,8 +116,7 @@ soak: build
 DEMO_ARGS ?= --fail-leader --seconds 20
 .PHONY: demo
 demo:
-	$(PYTHON) -c 'import sys; assert sys.version_info >= (3, 11), "tenure needs Python 3.11 or later: make PYTHON=..."'
-	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	$(call ENVIRONMENT,$(VENV))
 	test -x $(BIN)/tenure -a -e $(VENV)/demo || { \
 		$(BIN)/python -m pip install --quiet --upgrade 'pip>=25.1' && \
 		$(BIN)/python -m pip install --quiet --prefer-binary --group build && \
@@ -214,7 +226,7 @@ fuzz: $(READY)
 
 # A source distribution, and two wheels built from it: one with the compiled core, one for clients on any system.
 dist:
-	test -x build/dist/bin/python || $(PYTHON) -m venv build/dist
+	$(call ENVIRONMENT,build/dist)
 	build/dist/bin/python -m pip install --quiet build
 	build/dist/bin/python -m build --outdir dist
 	TENURE_CLIENT_ONLY=1 build/dist/bin/python -m build --outdir dist

@@ -10,7 +10,7 @@ Cython runs when `build_ext` does, so that metadata and source distributions cos
 `tenure._dev` that `tenure.sim` needs, and nothing that only a debugger reads.
 
 Environment:
-    TENURE_JOBS=N                    translate or compile N modules at a time (default: the cores this process may use)
+    TENURE_JOBS=N                    translate or compile N modules at a time (default: as cores and memory allow)
     TENURE_ONLY=_core,_raft          build only modules whose name below `tenure.` starts with one of these
     TENURE_ONLY=for-tests            build only what a wheel leaves out, so that the tests can judge an installed one
     TENURE_SANITIZE=thread|address   instrument our modules (run under LD_PRELOAD of the sanitizer's library)
@@ -25,24 +25,32 @@ Environment:
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import gc
+import mmap
 import multiprocessing
 import os
 import platform
 import re
 import runpy
 import shutil
+import signal
 import sys
 import sysconfig
+import tempfile
 from concurrent.futures import BrokenExecutor
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from setuptools import Distribution, Extension, setup
 from setuptools.command.bdist_wheel import bdist_wheel
 from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
 from setuptools.errors import CompileError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
 
 ROOT = Path(__file__).resolve().parent
 SOURCES = Path("cython")
@@ -58,6 +66,15 @@ UNSUPPORTED = (
     "The compiled core runs on Linux alone. On macOS and Windows, `pip install .` installs the client; run members in "
     "a container (`docker run --rm -it python:3.13 bash`) or under WSL 2."
 )
+NO_COMPILER = (
+    "tenure needs a C++ compiler that works. On Debian and Ubuntu: apt install g++. On Fedora: dnf install gcc-c++. "
+    "If you have one, check the variables CXX and CXXFLAGS."
+)
+NO_HEADERS = (
+    "tenure needs Python's headers. On Debian and Ubuntu: apt install python3-dev "
+    f"(or python3.{sys.version_info[1]}-dev, if this is not the default Python). On Fedora: dnf install python3-devel."
+)
+JOB_BYTES = 800 << 20  # what a job needs for the largest module
 
 COMPILE = [
     "-std=c++17",
@@ -122,9 +139,33 @@ CIMPORT = re.compile(r"^[ \t]*(?:from (tenure[\w.]+) cimport|cimport (tenure[\w.
 INCLUDE = re.compile(r'(?:include|cdef extern from)\s+"([^"]+)"')
 
 
-def jobs() -> int:
-    """How many modules to translate or compile at a time."""
-    return int(os.environ.get("TENURE_JOBS") or len(os.sched_getaffinity(0)))
+def find_in(path: Path, pattern: str) -> list:
+    """The matches in a file of the kernel, which may be missing or hidden."""
+    try:
+        return re.findall(pattern, path.read_text("utf-8", "surrogateescape"), re.MULTILINE)
+    except OSError:
+        return []
+
+
+def memory_cgroups(proc: Path) -> Iterator[Path]:
+    """The folders of this process's control groups of version 1 and 2, and of the groups that contain them."""
+    for filesystem, controllers in ((r"cgroup \S+ \S*\bmemory\b", r"[^:]*\bmemory\b[^:]*"), ("cgroup2 ", "")):
+        for group in map(Path, find_in(proc / "self/cgroup", rf"^\d+:{controllers}:(.*)")):
+            for top, mount_point in find_in(proc / "self/mountinfo", rf"^\S+ \S+ \S+ (\S+) (\S+) .* - {filesystem}"):
+                # A container may have only its own part of the hierarchy mounted.
+                below = group.relative_to(top) if group.is_relative_to(top) else Path()
+                yield from (mount_point / folder for folder in (below, *below.parents))
+
+
+def jobs(proc: Path = Path("/proc")) -> int:
+    """How many modules to translate or compile at a time: one for each core, as far as the memory allows."""
+    if chosen := os.environ.get("TENURE_JOBS"):
+        return int(chosen)
+    limits = [int(kib) << 10 for kib in find_in(proc / "meminfo", r"^MemAvailable: +(\d+)")]
+    for folder in memory_cgroups(proc):
+        for name in ("memory.limit_in_bytes", "memory.max", "memory.high"):
+            limits += map(int, find_in(folder / name, r"^\d+$"))
+    return max(1, min([len(os.sched_getaffinity(0)), *(limit // JOB_BYTES for limit in limits)]))
 
 
 def is_for_tests(name: str) -> bool:
@@ -244,19 +285,58 @@ def is_chosen(name: str) -> bool:
     return is_for_tests(name) if ONLY == ("for-tests",) else name.removeprefix("tenure.").startswith(ONLY or "")
 
 
-def translate(modules: list[Extension]) -> None:
+class StopFlag:
+    """Lets no job begin after a failure or Ctrl-C. Cython and setuptools would first work through their queues."""
+
+    def __init__(self) -> None:
+        self.shared = mmap.mmap(-1, 1)  # forked workers see it too
+        self.ignores_ctrl_c = signal.getsignal(signal.SIGINT) is signal.SIG_IGN  # as in the background of a script
+
+    @contextlib.contextmanager
+    def job(self) -> Iterator[None]:
+        if self.shared[0]:
+            raise SystemExit("The build has stopped; see above.")
+        try:
+            yield
+        except BaseException:
+            self.shared[0] = True
+            raise
+
+    @contextlib.contextmanager
+    def on_ctrl_c(self) -> Iterator[None]:
+        former = signal.signal(signal.SIGINT, signal.SIG_IGN if self.ignores_ctrl_c else self.interrupt)
+        try:
+            yield
+        finally:
+            signal.signal(signal.SIGINT, former)
+
+    def interrupt(self, *_: object) -> None:
+        self.shared[0] = True
+        raise SystemExit("interrupted")  # Cython's handler of KeyboardInterrupt itself fails before Python 3.14
+
+
+def translate(modules: list[Extension], cpp: dict[str, Product], stop: StopFlag) -> None:
     """Write the modules' C++, or take it from the cache."""
-    from Cython.Build import cythonize
+    from Cython.Build import Dependencies, cythonize
     from Cython.Compiler import Errors
+
+    by_source = {module.sources[0]: cpp[module.name] for module in modules}
+    cythonize_one, workers = Dependencies.cythonize_one, jobs()
+
+    def translate_one(source: str, *arguments: object) -> None:
+        with stop.on_ctrl_c(), stop.job():  # by themselves, Cython's workers ignore Ctrl-C
+            cythonize_one(source, *arguments)
+            by_source[source].note_as_made()
 
     print(f"translating {len(modules)} modules to C++", file=sys.stderr, flush=True)
     gc.set_threshold(2_000_000)  # Cython allocates millions of objects, and collecting them would take half of its time
     multiprocessing.set_start_method("fork", force=True)  # its workers must inherit that threshold
+    Dependencies.cythonize_one = translate_one  # `cythonize` has no hook for each module
     try:
         cythonize(
             # Without the compiler's flags, so that all kinds of build share the C++.
             [Extension(module.name, module.sources, language="c++") for module in modules],
-            nthreads=jobs() if jobs() > 1 else 0,
+            nthreads=workers if workers > 1 else 0,
             build_dir=str(CPP),
             cache=str(TRANSLATED),
             include_path=[str(SOURCES), str(PROOF_SOURCES)],
@@ -265,6 +345,8 @@ def translate(modules: list[Extension]) -> None:
         )
     except (Errors.CompileError, BrokenExecutor):
         raise CompileError("Cython has failed; see above. If it was killed, free memory or set TENURE_JOBS=1") from None
+    finally:
+        Dependencies.cythonize_one = cythonize_one
 
 
 class Product:
@@ -327,27 +409,46 @@ class BuildExt(build_ext):
         """Translate and compile the modules that are out of date."""
         from Cython import __version__
 
-        cpp, self.binaries = {}, {}
+        cpp, self.binaries, self.stop = {}, {}, StopFlag()
         for module in self.extensions:
             recipe = (__version__, DIRECTIVES, inputs_of(Path(module.sources[0])))
             path = CPP / Path(module.sources[0]).with_suffix(".cpp")
             cpp[module.name] = Product(path, path.with_suffix(".inputs"), recipe)
             path, note = Path(self.get_ext_fullpath(module.name)), Path(self.build_temp, f"{module.name}.inputs")
             self.binaries[module.name] = Product(path, note, recipe, module.extra_compile_args, module.define_macros)
-        if untranslated := [module for module in self.extensions if cpp[module.name].is_stale]:
-            translate(untranslated)
-        for module in self.extensions:
-            cpp[module.name].note_as_made()
-            module.sources = [str(cpp[module.name].path)]
-        # The largest come first, so that no core is idle at the end.
-        self.extensions.sort(key=lambda module: -cpp[module.name].path.stat().st_size)
-        super().build_extensions()
+        if any(binary.is_stale for binary in self.binaries.values()):
+            self.check_tools()
+        with self.stop.on_ctrl_c():
+            if untranslated := [module for module in self.extensions if cpp[module.name].is_stale]:
+                translate(untranslated, cpp, self.stop)
+            for module in self.extensions:
+                module.sources = [str(cpp[module.name].path)]
+            # The largest come first, so that no core is idle at the end.
+            self.extensions.sort(key=lambda module: -cpp[module.name].path.stat().st_size)
+            super().build_extensions()
+
+    def check_tools(self) -> None:
+        """Say what to install now, and not after minutes of translating."""
+        if not self.compiles("#if !__has_include(<Python.h>)\n#error Python.h is missing\n#endif\n"):
+            raise SystemExit(NO_HEADERS if self.compiles("") else NO_COMPILER)
+
+    def compiles(self, text: str) -> bool:
+        with tempfile.TemporaryDirectory() as folder:
+            source = Path(folder, "check.cpp")
+            source.write_text(text, "utf-8")
+            try:
+                self.compiler.compile([str(source)], output_dir=folder)
+            except (CompileError, OSError):
+                return False
+        return True
 
     def build_extension(self, ext: Extension) -> None:
         if self.force or self.binaries[ext.name].is_stale:
-            sys.stderr.write(f"compiling {ext.name} ({self.extensions.index(ext) + 1} of {len(self.extensions)})\n")
-            super().build_extension(ext)
-            self.binaries[ext.name].note_as_made()
+            with self.stop.job():
+                position = self.extensions.index(ext) + 1
+                sys.stderr.write(f"compiling {ext.name} ({position} of {len(self.extensions)})\n")
+                super().build_extension(ext)
+                self.binaries[ext.name].note_as_made()
 
 
 class BuildPy(build_py):
