@@ -21,7 +21,7 @@ import pytest
 
 sys.path.append(str(Path(__file__).parents[1]))  # an installed wheel is tested from another folder
 
-from tests.harness import disturbances, leftovers, scheduling, speed, tiers
+from tests.harness import disturbances, leftovers, scheduling, skips, speed, tiers
 from tests.harness.compiled_sources import ROOT, SDIST_LOCK, compiled_modules, problem_with, same_version
 from tests.harness.file_lock import one_at_a_time
 from tests.harness.scheduling import needs_the_wheel, shared_folder
@@ -82,7 +82,7 @@ def pytest_configure(config: pytest.Config) -> None:
     # A background run ignores SIGINT. Child processes would inherit that, and the Ctrl-C tests would fail.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
-    for plugin in (disturbances, leftovers, scheduling, speed, tiers):
+    for plugin in (disturbances, leftovers, scheduling, skips, speed, tiers):
         config.pluginmanager.register(plugin, plugin.__name__)
     if config.getoption("--allow-stale"):
         return

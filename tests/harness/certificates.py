@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import secrets
-import shutil
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-import pytest
+from tests.harness.skips import installed
 
 ELLIPTIC = ("ec", "ec_paramgen_curve:P-256")
 
@@ -23,8 +22,6 @@ class Authority:
     """A certificate authority in its own directory."""
 
     def __init__(self, directory: Path, name: str = "authority") -> None:
-        if shutil.which("openssl") is None:
-            pytest.skip("needs the openssl command")
         self.directory = directory
         self.directory.mkdir(parents=True, exist_ok=True)
         self.certificate = str(directory / f"{name}.crt")
@@ -57,5 +54,5 @@ class Authority:
 
 
 def openssl(*arguments: str) -> None:
-    done = subprocess.run(["openssl", *arguments], capture_output=True, text=True, check=False)
+    done = subprocess.run([installed("openssl"), *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr

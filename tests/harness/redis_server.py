@@ -3,28 +3,15 @@
 from __future__ import annotations
 
 import os
-import shutil
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING
 
-import pytest
 from tests.harness.ports import free_port
 from tests.harness.processes import Process
+from tests.harness.skips import installed
 from tests.harness.waiting import wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-
-def lacking(message: str) -> NoReturn:
-    """Skip the test because a program is missing. CI installs them all, so there it fails instead."""
-    if os.environ.get("CI") == "true":
-        pytest.fail(message)
-    pytest.skip(message)
-
-
-def installed(program: str) -> str:
-    """The path of a program that the test needs."""
-    return shutil.which(program) or lacking(f"{program} is not installed")
 
 
 class RedisServer(Process):

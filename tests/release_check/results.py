@@ -12,7 +12,7 @@ PASSED, FAILED, SKIPPED, UNFINISHED = "passed", "FAILED", "skipped", "UNFINISHED
 
 COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 SUMMARY = re.compile(r"^(?:=+ )?((?:\d+ \w+(?:, )?)+) in \d+\.\d+s", re.MULTILINE)
-SKIP = re.compile(r"^SKIPPED \[(\d+)\] \S+: (.*)$", re.MULTILINE)
+SKIP = re.compile(r"^SKIPPED \[(\d+)\] (?:\S+\.py(?::\d+)?: )?(.*)$", re.MULTILINE)
 KNOWN_FAULT = re.compile(r"^XFAIL .*? - (.*)$", re.MULTILINE)
 FAILURE = re.compile(r"^(?:FAILED|ERROR) (\S+\.py.*?)(?: - .*)?$", re.MULTILINE)
 

@@ -48,7 +48,7 @@ def load(path):
         found = importlib.import_module(module)
     except ModuleNotFoundError as error:
         if error.name.partition(".")[0] in OPTIONAL:
-            pytest.skip(f"{error.name} is not installed")
+            pytest.skip(f"{error.name} is not installed: pip install {error.name}")
         raise
     return getattr(found, name) if name else found
 

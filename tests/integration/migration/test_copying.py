@@ -12,7 +12,7 @@ import pytest
 import redis
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_port
-from tests.harness.redis_server import installed
+from tests.harness.skips import installed
 from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.harness.redis_server import installed
+from tests.harness.skips import installed
 from tests.harness.waiting import HANG_S
 
 

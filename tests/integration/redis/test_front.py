@@ -18,7 +18,7 @@ import redis
 from tests.harness.local_cluster import CLUSTER_ID
 from tests.harness.network import Network
 from tests.harness.ports import free_port
-from tests.harness.redis_server import installed
+from tests.harness.skips import installed
 from tests.harness.speed import took_less
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until

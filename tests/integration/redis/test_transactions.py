@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 import redis
-from tests.harness.redis_server import installed
+from tests.harness.skips import installed
 from tests.harness.waiting import HANG_S
 from tests.harness.wire import Error, Status, Wire, encode, parse
 

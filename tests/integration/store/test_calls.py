@@ -56,7 +56,7 @@ def store(request, plain):
 @pytest.fixture
 def starts_runs(way):
     if not way.starts_runs:
-        pytest.skip("its runs begin when a test says so")
+        pytest.skip("does not apply to a store whose scheduled jobs run only when a test asks")
 
 
 @pytest.fixture

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import pytest
 from tests.harness.compiled_sources import SOURCES
+from tests.harness.skips import lacking
 
 ENVIRONMENT = {"PATH": os.environ["PATH"], "ASAN_OPTIONS": "detect_leaks=0:symbolize=0"}
 RAW_WRITE = re.compile(
@@ -40,10 +41,12 @@ def shipped(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def sanitized(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    library = subprocess.check_output(["g++", "-print-file-name=libasan.so"], env=ENVIRONMENT, text=True)
-    if not Path(library).is_absolute():
-        pytest.skip("this compiler has no AddressSanitizer")  # as in the images that build the wheels for musl
-    return compile_driver(tmp_path_factory.mktemp("sanitized"), "-fsanitize=address")
+    folder = tmp_path_factory.mktemp("sanitized")
+    # Only linking shows it: Fedora's g++ has a `libasan.so` that refers to a file of another package.
+    link = ["g++", "-fsanitize=address", "-x", "c++", "-", "-o", folder / "empty"]
+    if subprocess.run(link, input=b"int main() {}", env=ENVIRONMENT, check=False).returncode:
+        lacking("g++ cannot link AddressSanitizer: install libasan")
+    return compile_driver(folder, "-fsanitize=address")
 
 
 def run(driver: Path, steps: str) -> subprocess.CompletedProcess[str]:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from tests.harness.certificates import Authority
+from tests.harness.skips import installed
 
 from tenure.config import Config
 from tenure.engine._network.certificates import certificate_notices, expiry_of
@@ -147,7 +148,7 @@ def test_an_operator_hears_of_a_certificate_weeks_before_it_expires(tmp_path):
 @pytest.mark.parametrize("days", ["9000", "20000"])  # until 2049 years are written with two digits
 def test_the_end_of_a_certificate_is_what_openssl_says(tmp_path, days):
     certificate, key = tmp_path / "long.crt", tmp_path / "long.key"
-    make = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=x", "-days", days]
+    make = [installed("openssl"), "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=x", "-days", days]
     subprocess.run([*make, "-out", certificate, "-keyout", key], check=True, capture_output=True)
     asked = ["openssl", "x509", "-noout", "-enddate", "-in", certificate]
     said = subprocess.run(asked, check=True, capture_output=True, text=True).stdout.strip().removeprefix("notAfter=")

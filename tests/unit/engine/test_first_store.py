@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import random
 import shutil
 import struct
@@ -14,6 +15,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from tests.harness.skips import installed
 from tests.harness.waiting import wait_until
 
 from tenure import errors
@@ -596,12 +598,14 @@ def test_a_command_that_is_killed_goes_on_when_it_is_called_again(tmp_path):
 @pytest.mark.system
 def test_a_disk_that_is_full_is_named_and_the_old_version_can_go_on(tmp_path):
     """A small disk has the old files, and no room for the new ones."""
+    if os.geteuid() != 0:
+        pytest.skip("only root can mount a tmpfs")
     disk = tmp_path / "disk"
     disk.mkdir()
     pristine = large_directory(tmp_path / "pristine")
     capacity = sum(map(len, files(pristine).values())) * 5 // 4
     mounted = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", f"size={capacity}", "tmpfs", str(disk)],
+        [installed("mount"), "-t", "tmpfs", "-o", f"size={capacity}", "tmpfs", str(disk)],
         capture_output=True,
         text=True,
         check=False,

@@ -338,7 +338,7 @@ sys.meta_path.insert(0, types.SimpleNamespace(find_spec=find_spec))
 
 
 COMPILED_IN = "sys.modules['_ssl'] = types.SimpleNamespace()"
-HIDDEN = "sys.modules['_ssl'] = types.SimpleNamespace(__file__=_struct.__file__)"
+HIDDEN = "sys.modules['_ssl'] = types.SimpleNamespace(__file__=compiled.__file__)"
 NOWHERE = "compiled.SYSTEM_LIBRARIES = ('libnowhere.so',)"
 ANOTHER = "compiled.NAMES = compiled.NAMES[:-1] + ('SSL_of_another_kind',)"
 
@@ -358,7 +358,7 @@ ANOTHER = "compiled.NAMES = compiled.NAMES[:-1] + ('SSL_of_another_kind',)"
 def test_openssl_is_found_or_the_error_says_what_to_install(tricks: list[str], said: str) -> None:
     program = "\n".join(
         [
-            "import sys, types, _struct",
+            "import sys, types",
             "from tenure import errors",
             "from tenure._net import compiled, tls",
             *tricks,

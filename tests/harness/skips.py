@@ -1,0 +1,45 @@
+"""Skips the tests that need something which this machine lacks, and ends a run with one line for each reason.
+
+This is also a pytest plugin; `conftest.py` registers it.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections import Counter
+from typing import NoReturn
+
+import pytest
+
+# The package of Debian and Ubuntu that has each program.
+PACKAGES = {
+    "mount": "mount",
+    "openssl": "openssl",
+    "redis-benchmark": "redis-tools",
+    "redis-cli": "redis-tools",
+    "redis-server": "redis-server",
+}
+
+
+def lacking(message: str) -> NoReturn:
+    """Skip the test because a program is missing. CI installs them all, so there it fails instead."""
+    if os.environ.get("CI") == "true":
+        pytest.fail(message)
+    pytest.skip(message)
+
+
+def installed(program: str) -> str:
+    """The path of a program that the test needs."""
+    remedy = f": apt install {PACKAGES[program]}" if program in PACKAGES else ""
+    return shutil.which(program) or lacking(f"{program} is not installed{remedy}")
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    """Replace pytest's own list, which repeats a reason for each test function that has it."""
+    skipped = terminalreporter.stats.get("skipped")
+    if skipped and terminalreporter.hasopt("s") and config.getoption("fold_skipped"):
+        terminalreporter.reportchars = terminalreporter.reportchars.replace("s", "")
+        terminalreporter.section("skipped tests")
+        for reason, count in Counter(report.longrepr[2].removeprefix("Skipped: ") for report in skipped).most_common():
+            terminalreporter.line(f"SKIPPED [{count}] {reason}")
