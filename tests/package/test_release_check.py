@@ -5,7 +5,7 @@ import sys
 import pytest
 from tests.faults.previous import releases
 from tests.release_check import __main__ as command
-from tests.release_check import running
+from tests.release_check import running, stock
 from tests.release_check.parts import PROGRAM, Step, parts
 from tests.release_check.programs import REDIS_8, Missing, locate
 from tests.release_check.results import FAILED, PASSED, SKIPPED, result_of
@@ -128,3 +128,28 @@ def test_every_release_has_a_row_and_every_row_a_file_of_its_own(tmp_path):
     assert [step.name.split()[-1] for step in parts()["mixed"]] == releases()
     files = [running.result_file(tmp_path, part, step) for part, steps in parts().items() for step in steps]
     assert len(set(files)) == len(files)
+
+
+@pytest.mark.usefixtures("path", "known")
+@pytest.mark.parametrize(("user", "reason"), [(1000, "only root"), (0, "apt install debootstrap")])
+def test_the_stock_system_needs_root_and_debootstrap(tmp_path, monkeypatch, capsys, user, reason):
+    monkeypatch.setattr("os.geteuid", lambda: user)
+    assert command.check(tmp_path, parts(), ["stock"]) == 0
+    outcome, *_, notes = rows(capsys)["stock"]
+    assert outcome == "skipped"
+    assert reason in notes
+
+
+@pytest.mark.parametrize("mounted", ["", "/home"])
+def test_a_stock_system_is_not_deleted_through_a_mount_or_a_link(tmp_path, monkeypatch, mounted):
+    root, outside = tmp_path / "a system", script(tmp_path / "outside" / "program", "")
+    (root / "home").mkdir(parents=True)
+    (root / "link").symlink_to(outside.parent)
+    monkeypatch.setattr(stock, "MOUNTS", tmp_path / "mountinfo")
+    stock.MOUNTS.write_text(rf"2 1 8:1 /home {tmp_path}/a\040system{mounted} rw - ext4 /dev/sda1 rw")
+    with pytest.raises(SystemExit, match="is a mount point"):
+        stock.remove(root)
+    assert (root / "home").exists()
+    stock.MOUNTS.write_text(f"2 1 8:1 / {tmp_path} rw - ext4 /dev/sda1 rw")
+    stock.remove(root)
+    assert (root.exists(), outside.exists()) == (False, True)

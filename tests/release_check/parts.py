@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from tests.faults.previous import releases
 from tests.release_check.programs import MOD_WSGI, POSTGRESQL, QEMU, REDIS_8, VALKEY, Program, python
+from tests.release_check.stock import chosen_release, unmet_need
 
 PROGRAM = "{program}"  # in a command or a variable: the path of the step's program
 PYTEST = (sys.executable, "-m", "pytest")
@@ -24,6 +25,7 @@ class Step:
     program: Program | None = None
     variables: dict[str, str] = field(default_factory=dict)
     left_out: str = ""  # what the row does not cover, and why
+    unmet_need: str = ""  # why the step cannot run on this machine
 
 
 def bench() -> list[Step]:
@@ -93,6 +95,13 @@ def aarch64() -> list[Step]:
     return [Step("the wheel's tests, emulated", command, None, QEMU, left_out=left_out)]
 
 
+def stock() -> list[Step]:
+    release = chosen_release()
+    command = (sys.executable, "-m", "tests.release_check.stock", release)
+    left_out = "changes that are not committed, since it runs in a clone"
+    return [Step(f"the README on Debian {release}", command, None, left_out=left_out, unmet_need=unmet_need())]
+
+
 def server(program: Program) -> list[Step]:
     folders = ("tests/integration/migration", "tests/integration/sizes", "tests/unit/redis_commands")
     command = (*PYTEST, "-n", "2", "-m", "other_server", *folders)
@@ -117,6 +126,7 @@ def parts() -> dict[str, list[Step]]:
         "asan": sanitized("asan"),
         "wheels": wheels(),
         "aarch64": aarch64(),
+        "stock": stock(),
         "redis8": server(REDIS_8),
         "valkey": server(VALKEY),
         "postgresql": postgresql(),

@@ -49,6 +49,8 @@ def run_step(folder: Path, part: str, step: Step) -> None:
     Result(tree, UNFINISHED, notes=["it is running, or was interrupted"]).save(file)  # an old result must not stand in
     log.write_text("")
     try:
+        if step.unmet_need:
+            raise Missing(step.unmet_need)
         program = str(locate(step.program)) if step.program else ""
     except Missing as missing:
         Result(tree, SKIPPED, notes=[str(missing)]).save(file)
