@@ -1,4 +1,4 @@
-# Publishes the manual on GitHub Pages. In the repository's settings, the source of Pages must be "GitHub Actions".
+# Builds the manual, and publishes it on GitHub Pages once that is turned on: see "Publishing" in CONTRIBUTING.md.
 name: manual
 
 on:
@@ -29,6 +29,7 @@ jobs:
           path: build/docs
 
   publish:
+    if: vars.PUBLISH_PAGES == 'true'
     needs: build
     runs-on: ubuntu-24.04
     timeout-minutes: 10

@@ -1,4 +1,5 @@
-# For every pull request: the linters, the quick tests, etcd's tests of Raft, two faults, and the examples on other systems.
+# For every pull request: the linters, the quick tests, etcd's tests of Raft, two faults, the README's commands, and the
+# examples on other systems.
 name: tests
 
 on:
@@ -44,6 +45,20 @@ jobs:
           .venv/bin/python -m pytest
           tests/faults/test_power_loss.py::test_nothing_acknowledged_is_lost_when_leaders_lose_power
           'tests/faults/test_partitions.py::test_a_leader_is_cut_off_in_the_minority[proxy]'
+
+  stock:
+    name: the README's commands with the system's Python
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0 # the version comes from the tags
+          persist-credentials: false
+      - run: sudo apt-get update -qq && sudo apt-get install -y -qq python3-dev python3-venv g++ make git
+      # As on a user's machine: without the runner's own tools, and a test whose server is missing is skipped.
+      - run: env -u CI PATH=/usr/bin:/bin make demo
+      - run: env -u CI PATH=/usr/bin:/bin make test
 
   examples:
     name: examples on ${{ matrix.os }}, Python ${{ matrix.python }}

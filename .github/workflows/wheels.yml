@@ -77,6 +77,9 @@ jobs:
         build: [cp311, cp312, cp314t, cp315t]
         libc: [manylinux, musllinux]
         arch: [x86_64, aarch64]
+        exclude: # the tests need lupa, which has no wheel for free-threaded Python on musl
+          - { build: cp314t, libc: musllinux }
+          - { build: cp315t, libc: musllinux }
         include:
           - build: cp312 # one wheel for all of these
             interpreters: "cp{312,313,314,315}"
@@ -125,9 +128,10 @@ jobs:
             gh release create "$GITHUB_REF_NAME" --verify-tag --prerelease="$early" --notes "CHANGELOG.md has the changes."
           gh release upload "$GITHUB_REF_NAME" dist/* --clobber
 
+  # "Publishing" in CONTRIBUTING.md says how to turn this on.
   publish:
     name: publish on PyPI
-    if: startsWith(github.ref, 'refs/tags/v')
+    if: vars.PUBLISH_PYPI == 'true' && startsWith(github.ref, 'refs/tags/v')
     needs: [sdist, client, wheels]
     runs-on: ubuntu-24.04
     timeout-minutes: 10

@@ -15,6 +15,7 @@ import pytest
 import yaml
 from packaging.requirements import Requirement
 from tests.harness.compiled_sources import ROOT
+from tests.release_check.stock import COMMANDS, packages_of_the_readme
 from tests.wheels import settings, shell_command
 
 WORKFLOW = ROOT / ".github" / "workflows" / "wheels.yml"
@@ -46,6 +47,27 @@ def test_github_gets_the_wheels_that_have_passed_and_pypi_only_a_whole_set():
     # Without a function of the status in its condition, a job runs only if all that it needs have succeeded.
     assert "!cancelled()" in jobs["release"]["if"]
     assert not re.search(r"(always|cancelled|failure)\(", jobs["publish"]["if"])
+
+
+@pytest.mark.parametrize(("name", "variable"), [("manual.yml", "PUBLISH_PAGES"), ("wheels.yml", "PUBLISH_PYPI")])
+def test_only_publishing_waits_for_its_variable(name, variable):
+    jobs = jobs_of(WORKFLOW.with_name(name))
+    assert f"vars.{variable} == 'true'" in jobs.pop("publish")["if"].split(" && ")
+    assert "vars." not in str(jobs)
+    assert f"`{variable}`" in (ROOT / "CONTRIBUTING.md").read_text()
+
+
+def test_no_wheel_is_built_for_free_threaded_python_on_musl():
+    matrix = jobs_of(WORKFLOW)["wheels"]["strategy"]["matrix"]
+    assert matrix["exclude"] == [{"build": one, "libc": "musllinux"} for one in matrix["build"] if one.endswith("t")]
+
+
+def test_one_job_follows_the_readme_with_the_systems_python():
+    assert tuple(re.findall(r"^ {4}(make \w+)", (ROOT / "README.md").read_text(), re.MULTILINE)) == COMMANDS
+    steps = jobs_of(WORKFLOW.with_name("tests.yml"))["stock"]["steps"]
+    install, *commands = (step["run"] for step in steps if "run" in step)
+    assert install.partition("install -y -qq ")[2].split() == packages_of_the_readme()
+    assert commands == [f"env -u CI PATH=/usr/bin:/bin {command}" for command in COMMANDS]
 
 
 def test_an_archive_of_a_tag_knows_its_version(tmp_path):
