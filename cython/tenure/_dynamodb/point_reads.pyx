@@ -191,7 +191,7 @@ cdef class Layout:
     cdef bytes prefix
     cdef tuple names            # of bytes
     cdef tuple kinds            # b"S", b"N" or b"B"
-    cdef tuple most             # bytes of each
+    cdef tuple most             # the largest size of each attribute's value, in bytes
 
     def __init__(self, bytes prefix not None, tuple names not None, tuple kinds not None, tuple most not None):
         self.prefix = prefix

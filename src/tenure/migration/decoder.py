@@ -142,7 +142,7 @@ def ziplist(data: bytes) -> list[bytes]:
 def read_zipmap(decoder: Decoder) -> Collection:
     """A small hash before Redis 2.6. A value may be followed by unused bytes."""
     inner = Decoder(io.BytesIO(decoder.string()).read)
-    inner.take(1)  # the number of fields, unless there are many
+    inner.take(1)  # skip the field count: it is only valid below 254, so the loop looks for the end marker
 
     def size(first: int) -> int:
         if first == 0xFF:
