@@ -40,6 +40,9 @@ cdef enum CommandFlags:
     FLAG_DEDUPLICATED = 1 << 15         # the command deduplicates its own retries
     FLAG_NO_TOUCH = 1 << 16     # does not count as an access to the key (LRU and LFU)
     FLAG_SHOWS_USE = 1 << 17    # reports the leader's access statistics, so this member first sends its own reads there
+    # For a command with keys: whatever its options, it replies with a number, a status or an id, or with numbers for each
+    # argument. So the size of the reply does not depend on what is stored.
+    FLAG_SHORT_REPLY = 1 << 18
 
 cdef enum CommandGroup:
     GROUP_GENERIC, GROUP_STRING, GROUP_BITMAP, GROUP_HASH, GROUP_LIST, GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM

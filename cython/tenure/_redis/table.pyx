@@ -15,7 +15,7 @@ FLAG_NAMES = {
     FLAG_FAST: "fast",
     FLAG_NO_SCRIPT: "noscript", FLAG_NO_MULTI: "no_multi", FLAG_ADMIN: "admin", FLAG_PUBSUB: "pubsub",
     FLAG_MOVABLE_KEYS: "movablekeys", FLAG_SESSION: "session", FLAG_DANGEROUS: "dangerous",
-    FLAG_MAY_READ: "may_read", FLAG_WHILE_PAUSED: "allow_busy",
+    FLAG_MAY_READ: "may_read", FLAG_WHILE_PAUSED: "allow_busy", FLAG_SHORT_REPLY: "short_reply",
 }
 GROUP_NAMES = (
     "generic", "string", "bitmap", "hash", "list", "set", "sorted-set", "stream", "hyperloglog", "geo", "pubsub",

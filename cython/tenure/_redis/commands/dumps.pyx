@@ -6,8 +6,9 @@ from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, changed, date_of_time, declare, encode_integer,
-    find_key, is_word, parse_float, reply_bulk, reply_error, reply_nil, reply_ok, reply_syntax, take_integer, time_of_date,
+    FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_GENERIC, Call, changed, date_of_time, declare,
+    encode_integer, find_key, is_word, parse_float, reply_bulk, reply_error, reply_nil, reply_ok, reply_syntax, take_integer,
+    time_of_date,
 )
 from tenure._redis.encodings.compiled cimport (
     FIRST_VALKEY_VERSION, FOOT_BYTES, PAYLOAD_VERSION, TIMED_HASH_VERSION, VALUE_HASH, VALUE_HASH_PACKED, VALUE_INTEGERS,
@@ -417,5 +418,5 @@ cdef void restore(Call* c) noexcept nogil:
 
 
 declare(b"dump", dump, 2, FLAG_READ, 1, 1, 1, GROUP_GENERIC, b"2.6.0", b"Serialises a value for RESTORE.")
-declare(b"restore", restore, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 1, 1, GROUP_GENERIC, b"2.6.0",
+declare(b"restore", restore, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_GENERIC, b"2.6.0",
         b"Creates a key from the output of DUMP.")

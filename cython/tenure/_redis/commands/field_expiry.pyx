@@ -5,8 +5,8 @@ from libc.stdio cimport snprintf
 from libc.string cimport memset
 
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HASH, Call, announce, announce_changes, changed,
-    date_of_time, declare, find_typed, is_word, parse_integer, read_typed, reply_array, reply_bulk, reply_error,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_HASH, Call, announce, announce_changes,
+    changed, date_of_time, declare, find_typed, is_word, parse_integer, read_typed, reply_array, reply_bulk, reply_error,
     reply_integer, reply_nil, take_integer, time_of_date,
 )
 from tenure._store.state.compiled cimport (
@@ -399,21 +399,24 @@ cdef void hsetex(Call* c) noexcept nogil:
 
 cdef uint32_t CHANGES = FLAG_WRITE | FLAG_FAST | FLAG_MANY
 
-declare(b"hexpire", hexpire, -6, CHANGES, 1, 1, 1, GROUP_HASH, b"7.4.0", b"Sets the TTL of fields in seconds.")
-declare(b"hexpireat", hexpireat, -6, CHANGES, 1, 1, 1, GROUP_HASH, b"7.4.0",
+declare(b"hexpire", hexpire, -6, CHANGES | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"7.4.0",
+        b"Sets the TTL of fields in seconds.")
+declare(b"hexpireat", hexpireat, -6, CHANGES | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"7.4.0",
         b"Sets when fields expire, in seconds of Unix time.")
-declare(b"hexpiretime", hexpiretime, -5, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"7.4.0",
+declare(b"hexpiretime", hexpiretime, -5, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"7.4.0",
         b"Returns when fields expire, in seconds of Unix time.")
 declare(b"hgetdel", hgetdel, -5, CHANGES, 1, 1, 1, GROUP_HASH, b"8.0.0", b"Returns the values of fields and deletes them.")
 declare(b"hgetex", hgetex, -5, CHANGES, 1, 1, 1, GROUP_HASH, b"8.0.0", b"Returns the values of fields and sets their TTL.")
-declare(b"hpersist", hpersist, -5, CHANGES, 1, 1, 1, GROUP_HASH, b"7.4.0", b"Removes the TTL of fields.")
-declare(b"hpexpire", hpexpire, -6, CHANGES, 1, 1, 1, GROUP_HASH, b"7.4.0", b"Sets the TTL of fields in milliseconds.")
-declare(b"hpexpireat", hpexpireat, -6, CHANGES, 1, 1, 1, GROUP_HASH, b"7.4.0",
+declare(b"hpersist", hpersist, -5, CHANGES | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"7.4.0", b"Removes the TTL of fields.")
+declare(b"hpexpire", hpexpire, -6, CHANGES | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"7.4.0",
+        b"Sets the TTL of fields in milliseconds.")
+declare(b"hpexpireat", hpexpireat, -6, CHANGES | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"7.4.0",
         b"Sets when fields expire, in milliseconds of Unix time.")
-declare(b"hpexpiretime", hpexpiretime, -5, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"7.4.0",
+declare(b"hpexpiretime", hpexpiretime, -5, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"7.4.0",
         b"Returns when fields expire, in milliseconds of Unix time.")
-declare(b"hpttl", hpttl, -5, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"7.4.0",
+declare(b"hpttl", hpttl, -5, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"7.4.0",
         b"Returns the remaining TTL of fields in milliseconds.")
-declare(b"hsetex", hsetex, -6, CHANGES | FLAG_GROWS, 1, 1, 1, GROUP_HASH, b"8.0.0", b"Sets fields and their TTL.")
-declare(b"httl", httl, -5, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"7.4.0",
+declare(b"hsetex", hsetex, -6, CHANGES | FLAG_GROWS | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"8.0.0",
+        b"Sets fields and their TTL.")
+declare(b"httl", httl, -5, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"7.4.0",
         b"Returns the remaining TTL of fields in seconds.")

@@ -6,9 +6,9 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GEO, Call, changed, declare, is_word, parse_float,
-    read_typed, reply_array, reply_bulk, reply_error, reply_integer, reply_nil, reply_nil_array, reply_number, reply_syntax,
-    take_float, take_integer,
+    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_GEO, Call, changed, declare,
+    is_word, parse_float, read_typed, reply_array, reply_bulk, reply_error, reply_integer, reply_nil, reply_nil_array,
+    reply_number, reply_syntax, take_float, take_integer,
 )
 from tenure._redis.encodings.compiled cimport (
     MAX_CELLS, SCORE_BYTES, Cell, Point, Scored, cells_around, distance_between, encode_order, is_on_the_map,
@@ -494,8 +494,10 @@ cdef void geosearchstore(Call* c) noexcept nogil:
     run_geo_search(c, SEARCH_STORE)
 
 
-declare(b"geoadd", geoadd, -5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Adds locations.")
-declare(b"geodist", geodist, -4, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Returns the distance between two locations.")
+declare(b"geoadd", geoadd, -5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_GEO, b"3.2.0",
+        b"Adds locations.")
+declare(b"geodist", geodist, -4, FLAG_READ | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_GEO, b"3.2.0",
+        b"Returns the distance between two locations.")
 declare(b"geohash", geohash, -2, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Returns the geohashes of locations.")
 declare(b"geopos", geopos, -2, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.0", b"Returns the coordinates of locations.")
 declare(b"georadius", georadius, -6, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS, 1, 1, 1, GROUP_GEO, b"3.2.0",
@@ -506,5 +508,5 @@ declare(b"georadiusbymember", georadiusbymember, -5, FLAG_WRITE | FLAG_GROWS | F
 declare(b"georadiusbymember_ro", georadiusbymember, -5, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.10",
         b"Returns the locations around another one.")
 declare(b"geosearch", geosearch, -7, FLAG_READ, 1, 1, 1, GROUP_GEO, b"6.2.0", b"Returns the locations in a circle or a box.")
-declare(b"geosearchstore", geosearchstore, -8, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 2, 1, GROUP_GEO, b"6.2.0",
-        b"Stores the locations in a circle or a box.")
+declare(b"geosearchstore", geosearchstore, -8, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, 2, 1, GROUP_GEO,
+        b"6.2.0", b"Stores the locations in a circle or a box.")

@@ -4,9 +4,9 @@ from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HASH, Call, changed, declare, encode_integer, find_typed,
-    parse_integer, reply_array, reply_bulk, reply_error, reply_integer, reply_map, reply_nil, reply_ok, reply_wrong_arity,
-    take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_HASH, Call, changed, declare,
+    encode_integer, find_typed, parse_integer, reply_array, reply_bulk, reply_error, reply_integer, reply_map, reply_nil,
+    reply_ok, reply_wrong_arity, take_integer,
 )
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
 from tenure._store.state.compiled cimport (
@@ -225,23 +225,26 @@ cdef void hrandfield(Call* c) noexcept nogil:
     reply_random_elements(c, TYPE_HASH, b"withvalues")
 
 
-declare(b"hdel", hdel, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Deletes fields.")
-declare(b"hexists", hexists, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Checks whether a field exists.")
+declare(b"hdel", hdel, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
+        b"Deletes fields.")
+declare(b"hexists", hexists, 3, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
+        b"Checks whether a field exists.")
 declare(b"hget", hget, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Returns the value of a field.")
 declare(b"hgetall", hgetall, 2, FLAG_READ, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Returns all fields with their values.")
-declare(b"hincrby", hincrby, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0",
+declare(b"hincrby", hincrby, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
         b"Adds to an integer in a field.")
-declare(b"hincrbyfloat", hincrbyfloat, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.6.0",
+declare(b"hincrbyfloat", hincrbyfloat, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.6.0",
         b"Adds to a number in a field.")
 declare(b"hkeys", hkeys, 2, FLAG_READ, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Returns all fields.")
-declare(b"hlen", hlen, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Counts the fields.")
+declare(b"hlen", hlen, 2, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Counts the fields.")
 declare(b"hmget", hmget, -3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Returns the values of several fields.")
-declare(b"hmset", hmset, -4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_HASH, b"2.0.0",
+declare(b"hmset", hmset, -4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
         b"Sets several fields.")
 declare(b"hrandfield", hrandfield, -2, FLAG_READ, 1, 1, 1, GROUP_HASH, b"6.2.0", b"Returns fields at random.")
-declare(b"hset", hset, -4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Sets fields.")
-declare(b"hsetnx", hsetnx, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0",
+declare(b"hset", hset, -4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
+        b"Sets fields.")
+declare(b"hsetnx", hsetnx, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
         b"Sets a field if it does not exist.")
-declare(b"hstrlen", hstrlen, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"3.2.0",
+declare(b"hstrlen", hstrlen, 3, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"3.2.0",
         b"Returns the length of a field's value.")
 declare(b"hvals", hvals, 2, FLAG_READ, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Returns all values.")

@@ -5,8 +5,8 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HYPERLOGLOG, Call, changed, declare, find_typed,
-    read_typed, reply_error, reply_integer, reply_ok, string_of,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_HYPERLOGLOG, Call, changed, declare,
+    find_typed, read_typed, reply_error, reply_integer, reply_ok, string_of,
 )
 from tenure._redis.encodings.compiled cimport (
     REGISTERS, SKETCH_HEAD, has_count, hyperloglog_estimate, hyperloglog_group, hyperloglog_merge, hyperloglog_write,
@@ -123,9 +123,9 @@ cdef void pfmerge(Call* c) noexcept nogil:
         reply_ok(c)
 
 
-declare(b"pfadd", pfadd, -2, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_HYPERLOGLOG, b"2.8.9",
-        b"Adds elements to a HyperLogLog.")
-declare(b"pfcount", pfcount, -2, FLAG_READ, 1, -1, 1, GROUP_HYPERLOGLOG, b"2.8.9",
+declare(b"pfadd", pfadd, -2, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HYPERLOGLOG,
+        b"2.8.9", b"Adds elements to a HyperLogLog.")
+declare(b"pfcount", pfcount, -2, FLAG_READ | FLAG_SHORT_REPLY, 1, -1, 1, GROUP_HYPERLOGLOG, b"2.8.9",
         b"Estimates the number of distinct elements.")
-declare(b"pfmerge", pfmerge, -2, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, -1, 1, GROUP_HYPERLOGLOG, b"2.8.9",
+declare(b"pfmerge", pfmerge, -2, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, -1, 1, GROUP_HYPERLOGLOG, b"2.8.9",
         b"Merges several HyperLogLogs.")

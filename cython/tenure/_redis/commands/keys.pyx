@@ -4,9 +4,9 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 from libc.stdio cimport snprintf
 
 from tenure._redis.compiled cimport (
-    FLAG_DANGEROUS, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_NO_TOUCH, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER,
-    Call, announce, changed, date_of_time, declare, find_key, is_word, read_key, reply_error, reply_integer, reply_ok,
-    reply_simple, reply_syntax, take_integer, time_of_date, type_name,
+    FLAG_DANGEROUS, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_NO_TOUCH, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_GENERIC,
+    GROUP_SERVER, Call, announce, changed, date_of_time, declare, find_key, is_word, read_key, reply_error, reply_integer,
+    reply_ok, reply_simple, reply_syntax, take_integer, time_of_date, type_name,
 )
 from tenure._store.state.compiled cimport (
     ALL_DATABASES, NEVER, NOTIFY_GENERIC, NOTIFY_NEW, Head, copy_key, drop_key, end_of, flush_database, live_between,
@@ -309,14 +309,16 @@ cdef bint take_index(Call* c, uint32_t i, const char* otherwise, int64_t* value)
     return False
 
 
-cdef uint32_t INSPECTS = FLAG_READ | FLAG_FAST | FLAG_NO_TOUCH
+cdef uint32_t INSPECTS = FLAG_READ | FLAG_FAST | FLAG_NO_TOUCH | FLAG_SHORT_REPLY
 
-declare(b"copy", copy, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 2, 1, GROUP_GENERIC, b"6.2.0", b"Copies a key.")
+declare(b"copy", copy, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, 2, 1, GROUP_GENERIC, b"6.2.0",
+        b"Copies a key.")
 declare(b"dbsize", dbsize, 1, FLAG_READ | FLAG_FAST, 0, 0, 0, GROUP_SERVER, b"1.0.0", b"Counts the keys of the database.")
-declare(b"del", del_, -2, FLAG_WRITE | FLAG_MANY, 1, -1, 1, GROUP_GENERIC, b"1.0.0", b"Deletes keys.")
+declare(b"del", del_, -2, FLAG_WRITE | FLAG_MANY | FLAG_SHORT_REPLY, 1, -1, 1, GROUP_GENERIC, b"1.0.0", b"Deletes keys.")
 declare(b"exists", exists, -2, INSPECTS, 1, -1, 1, GROUP_GENERIC, b"1.0.0", b"Counts which of the keys exist.")
-declare(b"expire", expire, -3, FLAG_WRITE | FLAG_FAST, 1, 1, 1, GROUP_GENERIC, b"1.0.0", b"Sets a key's TTL in seconds.")
-declare(b"expireat", expireat, -3, FLAG_WRITE | FLAG_FAST, 1, 1, 1, GROUP_GENERIC, b"1.2.0",
+declare(b"expire", expire, -3, FLAG_WRITE | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_GENERIC, b"1.0.0",
+        b"Sets a key's TTL in seconds.")
+declare(b"expireat", expireat, -3, FLAG_WRITE | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_GENERIC, b"1.2.0",
         b"Sets when a key expires, in seconds of Unix time.")
 declare(b"expiretime", expiretime, 2, INSPECTS, 1, 1, 1, GROUP_GENERIC, b"7.0.0",
         b"Returns when a key expires, in seconds of Unix time.")
@@ -324,25 +326,27 @@ declare(b"flushall", flushall, -1, FLAG_WRITE | FLAG_DANGEROUS, 0, 0, 0, GROUP_S
         b"Deletes every key of every database.")
 declare(b"flushdb", flushdb, -1, FLAG_WRITE | FLAG_DANGEROUS, 0, 0, 0, GROUP_SERVER, b"1.0.0",
         b"Deletes every key of the database.")
-declare(b"move", move, 3, FLAG_WRITE | FLAG_FAST, 1, 1, 1, GROUP_GENERIC, b"1.0.0", b"Moves a key to another database.")
-declare(b"persist", persist, 2, FLAG_WRITE | FLAG_FAST, 1, 1, 1, GROUP_GENERIC, b"2.2.0", b"Removes a key's TTL.")
-declare(b"pexpire", pexpire, -3, FLAG_WRITE | FLAG_FAST, 1, 1, 1, GROUP_GENERIC, b"2.6.0",
+declare(b"move", move, 3, FLAG_WRITE | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_GENERIC, b"1.0.0",
+        b"Moves a key to another database.")
+declare(b"persist", persist, 2, FLAG_WRITE | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_GENERIC, b"2.2.0",
+        b"Removes a key's TTL.")
+declare(b"pexpire", pexpire, -3, FLAG_WRITE | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_GENERIC, b"2.6.0",
         b"Sets a key's TTL in milliseconds.")
-declare(b"pexpireat", pexpireat, -3, FLAG_WRITE | FLAG_FAST, 1, 1, 1, GROUP_GENERIC, b"2.6.0",
+declare(b"pexpireat", pexpireat, -3, FLAG_WRITE | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_GENERIC, b"2.6.0",
         b"Sets when a key expires, in milliseconds of Unix time.")
 declare(b"pexpiretime", pexpiretime, 2, INSPECTS, 1, 1, 1, GROUP_GENERIC, b"7.0.0",
         b"Returns when a key expires, in milliseconds of Unix time.")
 declare(b"pttl", pttl, 2, INSPECTS, 1, 1, 1, GROUP_GENERIC, b"2.6.0",
         b"Returns a key's remaining TTL in milliseconds.")
-declare(b"rename", rename, 3, FLAG_WRITE, 1, 2, 1, GROUP_GENERIC, b"1.0.0", b"Renames a key.")
-declare(b"renamenx", renamenx, 3, FLAG_WRITE | FLAG_FAST, 1, 2, 1, GROUP_GENERIC, b"1.0.0",
+declare(b"rename", rename, 3, FLAG_WRITE | FLAG_SHORT_REPLY, 1, 2, 1, GROUP_GENERIC, b"1.0.0", b"Renames a key.")
+declare(b"renamenx", renamenx, 3, FLAG_WRITE | FLAG_FAST | FLAG_SHORT_REPLY, 1, 2, 1, GROUP_GENERIC, b"1.0.0",
         b"Renames a key if the new name does not exist.")
 declare(b"swapdb", swapdb, 3, FLAG_WRITE | FLAG_FAST | FLAG_DANGEROUS, 0, 0, 0, GROUP_SERVER, b"4.0.0",
         b"Swaps two databases.")
-declare(b"touch", exists, -2, FLAG_READ | FLAG_FAST, 1, -1, 1, GROUP_GENERIC, b"3.2.1",
+declare(b"touch", exists, -2, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, -1, 1, GROUP_GENERIC, b"3.2.1",
         b"Counts which of the keys exist, and marks them as used.")
 declare(b"ttl", ttl, 2, INSPECTS, 1, 1, 1, GROUP_GENERIC, b"1.0.0",
         b"Returns a key's remaining TTL in seconds.")
 declare(b"type", type_, 2, INSPECTS, 1, 1, 1, GROUP_GENERIC, b"1.0.0", b"Returns the type of a key.")
-declare(b"unlink", del_, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, -1, 1, GROUP_GENERIC, b"4.0.0",
+declare(b"unlink", del_, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, -1, 1, GROUP_GENERIC, b"4.0.0",
         b"Deletes keys; here the same as DEL.")

@@ -5,7 +5,9 @@ So a subscriber that is notified of a change can read that change on every membe
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._redis.compiled cimport FLAG_FAST, FLAG_PUBSUB, FLAG_WRITE, GROUP_PUBSUB, Call, changed, declare, reply_integer
+from tenure._redis.compiled cimport (
+    FLAG_FAST, FLAG_PUBSUB, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_PUBSUB, Call, changed, declare, reply_integer,
+)
 from tenure._store.state.compiled cimport Listener, put_message
 
 
@@ -30,5 +32,5 @@ cdef void spublish(Call* c) noexcept nogil:
 
 declare(b"publish", publish, 3, FLAG_WRITE | FLAG_PUBSUB | FLAG_FAST, 0, 0, 0, GROUP_PUBSUB, b"2.0.0",
         b"Sends a message to a channel's subscribers on all members.")
-declare(b"spublish", spublish, 3, FLAG_WRITE | FLAG_PUBSUB | FLAG_FAST, 1, 1, 1, GROUP_PUBSUB, b"7.0.0",
+declare(b"spublish", spublish, 3, FLAG_WRITE | FLAG_PUBSUB | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_PUBSUB, b"7.0.0",
         b"Sends a message to the subscribers of a shard's channel.")

@@ -5,8 +5,8 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, declare, find_typed, is_word,
-    read_typed, reply_error, reply_integer, reply_syntax, take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, declare,
+    find_typed, is_word, read_typed, reply_error, reply_integer, reply_syntax, take_integer,
 )
 from tenure._redis.encodings.compiled cimport (
     SCORE_BYTES, Scored, encode_order, member_of, reply_scored, reply_scored_header, score_of, score_order, store_scored,
@@ -407,23 +407,23 @@ cdef void zremrangebylex(Call* c) noexcept nogil:
     remove_range(c, BY_MEMBER)
 
 
-declare(b"zcount", zcount, 4, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
+declare(b"zcount", zcount, 4, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
         b"Counts the members between two scores.")
-declare(b"zlexcount", zlexcount, 4, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.8.9",
+declare(b"zlexcount", zlexcount, 4, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"2.8.9",
         b"Counts the members between two members.")
 declare(b"zrange", zrange, -4, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0", b"Returns a range of members.")
 declare(b"zrangebylex", zrangebylex, -4, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b"2.8.9",
         b"Returns the members between two members.")
 declare(b"zrangebyscore", zrangebyscore, -4, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b"1.0.5",
         b"Returns the members between two scores.")
-declare(b"zrangestore", zrangestore, -5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 2, 1, GROUP_SORTED_SET, b"6.2.0",
-        b"Stores a range of members.")
-declare(b"zremrangebylex", zremrangebylex, 4, FLAG_WRITE | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"2.8.9",
+declare(b"zrangestore", zrangestore, -5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, 2, 1, GROUP_SORTED_SET,
+        b"6.2.0", b"Stores a range of members.")
+declare(b"zremrangebylex", zremrangebylex, 4, FLAG_WRITE | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"2.8.9",
         b"Removes the members between two members.")
-declare(b"zremrangebyrank", zremrangebyrank, 4, FLAG_WRITE | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
+declare(b"zremrangebyrank", zremrangebyrank, 4, FLAG_WRITE | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
         b"Removes the members between two ranks.")
-declare(b"zremrangebyscore", zremrangebyscore, 4, FLAG_WRITE | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0",
-        b"Removes the members between two scores.")
+declare(b"zremrangebyscore", zremrangebyscore, 4, FLAG_WRITE | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET,
+        b"1.2.0", b"Removes the members between two scores.")
 declare(b"zrevrange", zrevrange, -4, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0", b"Returns a range of members backwards.")
 declare(b"zrevrangebylex", zrevrangebylex, -4, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b"2.8.9",
         b"Returns the members between two members backwards.")

@@ -6,9 +6,9 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, announce_changes,
-    changed, declare, find_typed, is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_float, reply_integer,
-    reply_nil, reply_nil_array, reply_syntax, reply_wrong_arity, still_lacks, take_float,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_SORTED_SET, Call,
+    announce_changes, changed, declare, find_typed, is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_float,
+    reply_integer, reply_nil, reply_nil_array, reply_syntax, reply_wrong_arity, still_lacks, take_float,
 )
 from tenure._redis.encodings.compiled cimport Scored, member_of, put_scored, score_of
 from tenure._store.state.compiled cimport (
@@ -300,23 +300,26 @@ cdef void zmpop(Call* c) noexcept nogil:
     reply_nil_array(c)
 
 
-declare(b"zadd", zadd, -4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0",
-        b"Adds members, or updates their scores.")
-declare(b"zcard", zcard, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0", b"Counts the members.")
-declare(b"zincrby", zincrby, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0",
+declare(b"zadd", zadd, -4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET,
+        b"1.2.0", b"Adds members, or updates their scores.")
+declare(b"zcard", zcard, 2, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0",
+        b"Counts the members.")
+declare(b"zincrby", zincrby, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0",
         b"Adds to the score of a member.")
 declare(b"zmpop", zmpop, -4, FLAG_WRITE | FLAG_MANY | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SORTED_SET, b"7.0.0",
         b"Pops members from the first non-empty sorted set.")
-declare(b"zmscore", zmscore, -3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"6.2.0",
+declare(b"zmscore", zmscore, -3, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"6.2.0",
         b"Returns several members' scores.")
 declare(b"zpopmax", zpopmax, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"5.0.0",
         b"Pops the members with the highest scores.")
 declare(b"zpopmin", zpopmin, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"5.0.0",
         b"Pops the members with the lowest scores.")
 declare(b"zrandmember", zrandmember, -2, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b"6.2.0", b"Returns members at random.")
-declare(b"zrank", zrank, -3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
+declare(b"zrank", zrank, -3, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
         b"Returns the rank of a member, from the lowest score.")
-declare(b"zrem", zrem, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0", b"Removes members.")
-declare(b"zrevrank", zrevrank, -3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
+declare(b"zrem", zrem, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0",
+        b"Removes members.")
+declare(b"zrevrank", zrevrank, -3, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",
         b"Returns the rank of a member, from the highest score.")
-declare(b"zscore", zscore, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0", b"Returns the score of a member.")
+declare(b"zscore", zscore, 3, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"1.2.0",
+        b"Returns the score of a member.")

@@ -6,9 +6,9 @@ from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STREAM, Call, announce_changes, date_of_time, declare,
-    is_word, reply_array, reply_error, reply_integer, reply_nil, reply_nil_array, reply_ok, reply_syntax, reply_wrong_arity,
-    take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_STREAM, Call, announce_changes,
+    date_of_time, declare, is_word, reply_array, reply_error, reply_integer, reply_nil, reply_nil_array, reply_ok, reply_syntax,
+    reply_wrong_arity, take_integer,
 )
 from tenure._redis.encodings.compiled cimport (
     ENTRY_RECORD, Id, RecordKey, Stream, entries_between, entries_count, entry_at_end, entry_key, entry_put, head_put,
@@ -354,12 +354,14 @@ cdef void xsetid(Call* c) noexcept nogil:
             reply_ok(c)
 
 
-declare(b"xadd", xadd, -5, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_STREAM, b"5.0.0",
+declare(b"xadd", xadd, -5, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STREAM, b"5.0.0",
         b"Adds an entry.")
-declare(b"xdel", xdel, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Deletes entries.")
-declare(b"xlen", xlen, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Counts the entries.")
+declare(b"xdel", xdel, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STREAM, b"5.0.0",
+        b"Deletes entries.")
+declare(b"xlen", xlen, 2, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Counts the entries.")
 declare(b"xrange", xrange_, -4, FLAG_READ, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Returns a range of entries.")
 declare(b"xrevrange", xrevrange, -4, FLAG_READ, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Returns a range of entries backwards.")
-declare(b"xsetid", xsetid, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STREAM, b"5.0.0",
+declare(b"xsetid", xsetid, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STREAM, b"5.0.0",
         b"Sets the last id of a stream.")
-declare(b"xtrim", xtrim, -4, FLAG_WRITE | FLAG_MANY, 1, 1, 1, GROUP_STREAM, b"5.0.0", b"Removes the oldest entries.")
+declare(b"xtrim", xtrim, -4, FLAG_WRITE | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STREAM, b"5.0.0",
+        b"Removes the oldest entries.")

@@ -4,9 +4,9 @@ from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STRING, Call, announce, changed, declare, encode_integer,
-    find_key, find_typed, is_word, parse_integer, peek_key, read_typed, reply_array, reply_bulk, reply_error, reply_integer,
-    reply_nil, reply_not_an_integer, reply_ok, reply_syntax, reply_wrong_arity, string_of, take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_STRING, Call, announce, changed, declare,
+    encode_integer, find_key, find_typed, is_word, parse_integer, peek_key, read_typed, reply_array, reply_bulk, reply_error,
+    reply_integer, reply_nil, reply_not_an_integer, reply_ok, reply_syntax, reply_wrong_arity, string_of, take_integer,
 )
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
 from tenure._store.state.compiled cimport (
@@ -359,10 +359,11 @@ cdef void incrbyfloat(Call* c) noexcept nogil:
         reply_bulk(c, encoded)
 
 
-declare(b"append", append, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"2.0.0", b"Appends to a string.")
-declare(b"decr", decr, 2, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"1.0.0",
+declare(b"append", append, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"2.0.0",
+        b"Appends to a string.")
+declare(b"decr", decr, 2, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"1.0.0",
         b"Subtracts one from an integer.")
-declare(b"decrby", decrby, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"1.0.0",
+declare(b"decrby", decrby, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"1.0.0",
         b"Subtracts from an integer.")
 declare(b"get", get, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"1.0.0", b"Returns a string.")
 declare(b"getdel", getdel, 2, FLAG_WRITE | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"6.2.0",
@@ -372,25 +373,29 @@ declare(b"getex", getex, -2, FLAG_WRITE | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"6.
 declare(b"getrange", getrange, 4, FLAG_READ, 1, 1, 1, GROUP_STRING, b"2.4.0", b"Returns a part of a string.")
 declare(b"getset", getset, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"1.0.0",
         b"Sets a string and returns the old one.")
-declare(b"incr", incr, 2, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"1.0.0", b"Adds one to an integer.")
-declare(b"incrby", incrby, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"1.0.0", b"Adds to an integer.")
-declare(b"incrbyfloat", incrbyfloat, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"2.6.0",
+declare(b"incr", incr, 2, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"1.0.0",
+        b"Adds one to an integer.")
+declare(b"incrby", incrby, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"1.0.0",
+        b"Adds to an integer.")
+declare(b"incrbyfloat", incrbyfloat, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"2.6.0",
         b"Adds to a number.")
 declare(b"mget", mget, -2, FLAG_READ | FLAG_FAST, 1, -1, 1, GROUP_STRING, b"1.0.0", b"Returns several strings atomically.")
-declare(b"mset", mset, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, -1, 2, GROUP_STRING, b"1.0.1",
+declare(b"mset", mset, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, -1, 2, GROUP_STRING, b"1.0.1",
         b"Sets several strings at once.")
-declare(b"msetnx", msetnx, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, -1, 2, GROUP_STRING, b"1.0.1",
+declare(b"msetnx", msetnx, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, -1, 2, GROUP_STRING, b"1.0.1",
         b"Sets several strings if none of their keys exists.")
-declare(b"psetex", psetex, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_STRING, b"2.6.0",
+declare(b"psetex", psetex, 4, FLAG_WRITE | FLAG_GROWS | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"2.6.0",
         b"Sets a string and its TTL in milliseconds.")
 declare(b"set", set_, -3, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_STRING, b"1.0.0", b"Sets a string.")
-declare(b"setex", setex, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_STRING, b"2.0.0",
+declare(b"setex", setex, 4, FLAG_WRITE | FLAG_GROWS | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"2.0.0",
         b"Sets a string and its TTL in seconds.")
-declare(b"setnx", setnx, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"1.0.0",
+declare(b"setnx", setnx, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"1.0.0",
         b"Sets a string if its key does not exist.")
-declare(b"setrange", setrange, 4, FLAG_WRITE | FLAG_GROWS, 1, 1, 1, GROUP_STRING, b"2.2.0", b"Overwrites a part of a string.")
-declare(b"strlen", strlen_, 2, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"2.2.0", b"Returns the length of a string.")
+declare(b"setrange", setrange, 4, FLAG_WRITE | FLAG_GROWS | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"2.2.0",
+        b"Overwrites a part of a string.")
+declare(b"strlen", strlen_, 2, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"2.2.0",
+        b"Returns the length of a string.")
 declare(b"substr", getrange, 4, FLAG_READ, 1, 1, 1, GROUP_STRING, b"1.0.0",
         b"Returns a part of a string; GETRANGE by its old name.")
-declare(b"tenure.count", count_with_ttl, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, -1, 3, GROUP_STRING, b"7.0.0",
-        b"Adds to integers, and gives a TTL to those without one.")
+declare(b"tenure.count", count_with_ttl, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, -1, 3, GROUP_STRING,
+        b"7.0.0", b"Adds to integers, and gives a TTL to those without one.")

@@ -10,8 +10,10 @@ from libcpp.atomic cimport memory_order_relaxed
 from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
 from tenure._redis.commands.compiled cimport FixedIds, fix_stream_ids
-from tenure._redis.compiled cimport FLAG_BLOCKING, FLAG_READ, MAX_REPLY, Call, execute_read
-from tenure._redis.connections.state.compiled cimport error
+from tenure._redis.compiled cimport (
+    FLAG_BLOCKING, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, MAX_REPLY, Call, execute_read, keys_of,
+)
+from tenure._redis.connections.state.compiled cimport error, is_word
 from tenure._store.state.compiled cimport TYPE_STRING, elements_count, is_packed, key_find, value_bytes
 from tenure._store.tree.compiled cimport Item, Root, Versions, space_at, versions_pin, versions_unpin
 from tenure._store.views.compiled cimport received_time_ms
@@ -100,6 +102,27 @@ cdef Blob* request_for_leader(
     return request
 
 
+cdef bint has_option(const Key* arguments, uint32_t first, uint32_t count, const char* option) noexcept nogil:
+    cdef uint32_t i
+    for i in range(first, count):
+        if is_word(&arguments[i], option):
+            return True
+    return False
+
+
+cdef bint has_short_reply(const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    """Whether the reply cannot hold stored values. For a few commands, that depends on an option."""
+    if command.flags & FLAG_SHORT_REPLY:
+        return True
+    if strcmp(command.name, b"set") == 0:
+        return not has_option(arguments, 3, count, b"get")
+    if strcmp(command.name, b"xclaim") == 0:
+        return has_option(arguments, 5, count, b"justid")
+    if command.flags & FLAG_WRITE and command.flags & FLAG_MOVABLE_KEYS:
+        return keys_of(command, arguments, count).besides != 0      # SORT and GEORADIUS with STORE reply with a count
+    return False
+
+
 cdef uint64_t value_bytes_of(
         ClientSide* s, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
     cdef const char* base = s.front.store.versions.base
@@ -107,7 +130,7 @@ cdef uint64_t value_bytes_of(
     cdef const Item* item
     cdef const Root* root
     cdef int32_t slot
-    if command.first_key <= 0 or <uint32_t>command.first_key >= count:
+    if command.first_key <= 0 or <uint32_t>command.first_key >= count or has_short_reply(command, arguments, count):
         return 0
     root = open_root(s, &slot)
     item = key_find(base, root, database, arguments[command.first_key])

@@ -1,0 +1,69 @@
+"""How much of a pipeline a member has under way at once. Commands can share a log entry only if they are."""
+
+from __future__ import annotations
+
+import pytest
+from tests.harness.network import Network
+from tests.harness.timing import NO_ELECTIONS
+from tests.harness.waiting import wait_until
+from tests.harness.wire import Error, Wire, parse
+
+from .cluster import cluster
+
+ALLOWANCE_BYTES, MAX_PENDING, ELEMENTS = 10_000, 50, 1000
+SHORT = """RPUSH list a; LREM list 1 a; LSET list 0 a; LTRIM list 0 -1; LLEN list; EXPIRE list 9999; HSET hash a 1;
+    HDEL hash a; SADD set a; SREM set a; ZADD zset 1 a; ZREM zset a; XADD stream * a 1; XACK stream group 1-1;
+    XCLAIM stream group worker 0 1-1 JUSTID; SORT list ALPHA STORE sorted; APPEND text a; SET text get NX; DEL sorted"""
+
+
+@pytest.fixture(scope="module")
+def group(tmp_path_factory, io_threads):
+    """Each of its keys is larger than a client's allowance."""
+    limits = {"redis_max_pending_bytes": ALLOWANCE_BYTES, "redis_max_pending": MAX_PENDING}
+    folder = tmp_path_factory.mktemp("pipelines")
+    with (
+        Network() as network,
+        cluster(folder, 3, NO_ELECTIONS, network=network, redis_io_threads=io_threads, **limits) as made,
+        Wire(made.follower().port) as wire,
+    ):
+        for command in ("RPUSH list", "HSET hash", "SADD set", "ZADD zset"):
+            wire.call(*command.split(), *range(10**9, 10**9 + 2 * ELEMENTS))
+        wire.call("EVAL", f"for n = 1, {ELEMENTS} do redis.call('XADD', 'stream', '*', 'n', n) end", 0)
+        wire.run(f"XGROUP CREATE stream group 0; SETRANGE text {ALLOWANCE_BYTES} a")
+        assert wire.call("DBSIZE") == 6
+        yield made
+
+
+def check_begun_at_once(group, commands, expected, *, setup=""):
+    """Check how many of the commands a follower begins while the leader's answers are held up."""
+    follower = group.follower()
+    with Wire(follower.port) as wire:
+        wire.confirmed().run(setup)
+        before = follower.counts()["writes"]
+        group.network.cut((group.leader().id, follower.id))
+        try:
+            wire.pipeline(commands)
+            wait_until(lambda: follower.counts()["writes"] - before >= expected)
+            follower.commands_at_rest()
+            assert follower.counts()["writes"] - before == expected
+        finally:
+            group.network.heal()
+        assert not [reply for _ in parse(commands) if isinstance(reply := wire.reply(), Error)]
+
+
+@pytest.mark.parametrize("setup", ["", "HELLO 3; CLIENT TRACKING ON OPTIN NOLOOP"], ids=["plain", "noloop"])
+def test_commands_with_short_replies_do_not_wait_for_each_other(group, setup):
+    check_begun_at_once(group, SHORT, len(parse(SHORT)), setup=setup)
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["LPOP list", "SET text a NX GET", "SORT list ALPHA GET store", "XCLAIM stream group justid 0 1-1"],
+)
+def test_a_command_that_may_return_a_large_value_uses_up_the_allowance(group, command):
+    check_begun_at_once(group, f"{command};" * 3, 1)
+
+
+def test_the_number_and_size_of_requests_are_still_limited(group):
+    check_begun_at_once(group, "HDEL hash a;" * 2 * MAX_PENDING, MAX_PENDING)
+    check_begun_at_once(group, f"HDEL hash {'a' * (ALLOWANCE_BYTES // 2)};" * 4, 2)
