@@ -54,6 +54,8 @@ cdef struct FrontCalls:
     # Called when a graceful stop begins: stops accepting new work, and returns without waiting. The loop keeps running,
     # so requests in progress can still finish.
     void (*stop)(void* self) noexcept nogil
+    # After `stop`: whether the loop should keep running for work that the forwarder does not have yet.
+    bint (*is_busy)(const void* self) noexcept nogil
     # called last, just before the loop exits: sends the remaining replies to the clients
     void (*end)(void* self) noexcept nogil
     # Closes the front end's sockets and ends its threads, after the loop has exited or failed to start. Idempotent.

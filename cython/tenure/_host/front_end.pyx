@@ -11,7 +11,7 @@ cdef void ignore_event(void* self, uint64_t token, uint32_t events) noexcept nog
     pass
 
 
-cdef bint has_no_mail(const void* self) noexcept nogil:
+cdef bint has_no_work(const void* self) noexcept nogil:
     return False
 
 
@@ -50,7 +50,7 @@ cdef class FrontEnd:
         """Fill `calls` with callbacks that do nothing. A subclass then replaces the callbacks that it needs."""
         calls.start = start_nothing
         calls.on_event = ignore_event
-        calls.has_mail = has_no_mail
+        calls.has_mail = calls.is_busy = has_no_work
         calls.serve = calls.tick = ignore_time
         calls.flush = flush_nothing
         calls.due_ns = never_due

@@ -420,6 +420,9 @@ cdef bint busy(Host* host) noexcept nogil:
     for i in range(host.replicas.size):
         if is_busy(&host.replicas.data[i]):
             return True
+    for i in range(host.fronts_count):
+        if host.fronts[i].is_busy(host.fronts[i].self):
+            return True
     return queue_size(&host.shared.submissions) != 0
 
 

@@ -13,9 +13,10 @@ from tests.harness.wire import Error, Status, Wire, encode
 
 from tenure._api.codec import locks
 
-from .cluster import cluster
+from .cluster import ENDLESS_S, cluster
 
 OK, QUEUED = Status(b"OK"), Status(b"QUEUED")
+WINDOW = 4  # how many commands of a client are under way at once, in the tests of pipelines
 
 
 def is_listening(member):
@@ -76,7 +77,7 @@ def test_a_stopping_member_begins_no_data_command(members, connect):
     leader, follower = members.leader(), members.follower()
     operator = connect(leader)
     operator.call("RPUSH", "jobs", "one")
-    commands = ["GET k", "SET k 1", "BRPOP jobs 0", "PUBLISH news x", "WATCH k", "EVAL 'return 1' 0"]
+    commands = ["GET k", "SET k 1", "BRPOP jobs 0", "PUBLISH news x", "WATCH k", "EVAL 'return 1' 0", "MULTI"]
     wires = {command: connect(follower) for command in commands}
     writer, transaction = connect(follower), connect(follower)
     assert transaction.run("MULTI; SET k 1") == [OK, QUEUED]
@@ -89,6 +90,95 @@ def test_a_stopping_member_begins_no_data_command(members, connect):
         begin(follower, writer, "SET k 1")
     assert rest_of(writer) == [1], "the earlier command still gets its reply"
     assert operator.run("EXISTS k; LLEN jobs") == [0, 1]
+
+
+@pytest.fixture
+def with_grace(tmp_path, network, io_threads):
+    """Start members that give pipelines so many seconds at a stop."""
+    options = {"redis_io_threads": io_threads, "redis_max_pending": WINDOW, "shutdown_timeout_s": 2 * HANG_S}
+    with contextlib.ExitStack() as stack:
+        yield lambda grace_s: stack.enter_context(
+            cluster(tmp_path, 3, NO_ELECTIONS, network=network, redis_stop_grace_ns=round(grace_s * 1e9), **options)
+        )
+
+
+@contextlib.contextmanager
+def stopping_during(members, pipelines):
+    """Stop the follower when each wire has the start of its pipeline under way. The block must heal the network."""
+    follower = members.follower()
+    members.network.cut((members.leader().id, follower.id))
+    expected = follower.counts()["commands"] + WINDOW * len(pipelines)
+    for wire, commands in pipelines.items():
+        wire.pipeline(commands)
+    wait_until(lambda: follower.counts()["commands"] == expected)
+    with ThreadPoolExecutor(1) as pool:
+        stop = pool.submit(follower.close, at_once=False)
+        wait_until(lambda: not is_listening(follower), "the stop has begun")
+        yield
+        stop.result()
+
+
+@pytest.mark.parametrize("step", ["INCR n", "INCR n; ECHO a; EXISTS n"], ids=["writes", "mixed"])
+def test_a_pipeline_that_began_before_the_stop_is_finished(with_grace, connect, step):
+    members = with_grace(ENDLESS_S)
+    wire, operator = connect(members.follower()), connect(members.leader())
+    with stopping_during(members, {wire: "INCR n;" * WINDOW}):
+        wire.pipeline(f"{step};" * 50)  # a client may send a pipeline in several parts
+        members.network.heal()
+        assert len(rest_of(wire)) == WINDOW + 50 * len(step.split(";"))
+    assert operator.call("GET", "n") == b"%d" % (WINDOW + 50)
+
+
+def test_the_next_pipeline_does_not_begin(with_grace, connect):
+    members = with_grace(ENDLESS_S)
+    wire, slow = connect(members.follower()), connect(members.follower())
+    with stopping_during(members, {wire: "INCR n;" * 10, slow: "INCR m;" * WINDOW + "MULTI; INCR k"}):
+        members.network.heal()
+        assert wire.until(10) == [*range(1, 10)]
+        wire.pipeline("INCR n; INCR n")
+        assert rest_of(wire) == []
+        slow.pipeline("EXEC")
+        assert rest_of(slow)[WINDOW:] == [OK, QUEUED, [1]]
+
+
+def test_no_blocking_command_begins_in_the_rest_of_a_pipeline(with_grace, connect):
+    members = with_grace(ENDLESS_S)
+    worker, transaction, operator = connect(members.follower()), connect(members.follower()), connect(members.leader())
+    operator.run("RPUSH jobs one; RPUSH other two")
+    start = "SET k 1;" * 2 * WINDOW
+    pipelines = {worker: start + "BRPOP jobs 0; SET k 2", transaction: start + "MULTI; BRPOP other 0; EXEC"}
+    with stopping_during(members, pipelines):
+        members.network.heal()
+        assert rest_of(worker) == [OK] * 2 * WINDOW
+        assert rest_of(transaction)[2 * WINDOW :] == [OK, QUEUED, [[b"other", b"two"]]], "it does not block there"
+    assert operator.run("LLEN jobs; GET k") == [1, b"1"]
+
+
+def test_after_the_grace_only_a_transaction_that_has_arrived_is_finished(with_grace, connect):
+    members = with_grace(0)
+    plain, whole, partial = (connect(members.follower()) for _ in range(3))
+    operator = connect(members.leader())
+    queued = f"SET k {'v' * 100};" * 200  # more than the member reads at once, or runs in one pass
+    pipelines = {
+        plain: "INCR n;" * 2 * WINDOW,
+        whole: f"INCR a; MULTI; {queued} EXEC; MULTI; SET late 1; EXEC",
+        partial: "INCR b; MULTI;" + "SET late 1;" * WINDOW,
+    }
+    with stopping_during(members, pipelines):
+        members.network.heal()
+        assert rest_of(plain) == [*range(1, WINDOW + 1)]
+        assert rest_of(whole) == [1, OK, *[QUEUED] * 200, [OK] * 200]
+        assert rest_of(partial) == [1, OK, *[QUEUED] * WINDOW]
+    assert operator.run("GET n; EXISTS late") == [b"%d" % WINDOW, 0]
+
+
+def test_a_stop_gives_up_on_a_pipeline_that_never_ends(with_grace, connect):
+    members = with_grace(0.2)
+    wire = connect(members.follower())
+    with stopping_during(members, {wire: "SET k 1;" * WINDOW}):
+        wire.send(encode("SET", "k", 2)[:-3])
+        members.network.heal()
+        assert rest_of(wire) == [OK] * WINDOW
 
 
 @pytest.mark.parametrize("role", ["follower", "leader"])

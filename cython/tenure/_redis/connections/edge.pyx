@@ -21,6 +21,7 @@ DEFAULTS = {
     "max_arguments": 1 << 20, "max_argument_bytes": (32 << 20) + (1 << 16), "max_request_bytes": (64 << 20) + (1 << 17),
     "max_clients": 10000, "io_threads": 0, "max_pending": 1024, "max_pending_bytes": 8 << 20, "max_output_bytes": 1 << 20,
     "max_backlog_bytes": 256 << 20, "time_limit_ns": 5000000000, "stranded_after_ns": 2000000000,
+    "stop_grace_ns": 500000000,
 }
 
 
@@ -39,6 +40,7 @@ cdef int set_limits(FrontConfig* config, dict options) except -1:
     config.max_backlog_bytes = given["max_backlog_bytes"]
     config.time_limit_ns = given["time_limit_ns"]
     config.stranded_after_ns = given["stranded_after_ns"]
+    config.stop_grace_ns = given["stop_grace_ns"]
     if config.io_threads > MAX_IO_THREADS:
         raise ValueError(f"more than {MAX_IO_THREADS} threads for Redis clients")
     if not (

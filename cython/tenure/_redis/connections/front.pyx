@@ -279,8 +279,15 @@ cdef void front_set_tls(void* self, TlsContext* context) noexcept nogil:
 cdef void front_stop(void* self) noexcept nogil:
     cdef Front* f = <Front*>self
     f.orders.is_stopping.store(True, memory_order_relaxed)      # relaxed: see `is_front_stopping`
+    side_follow_stop(f.sides[0])
+    threads_wake(f)
     close_listener(f)
     ops_stop(f)
+
+
+cdef bint front_is_busy(const void* self) noexcept nogil:
+    cdef const Front* f = <const Front*>self
+    return side_delays_stop(f.sides[0]) or threads_delay_stop(f)
 
 
 cdef void close_listener(Front* f) noexcept nogil:
@@ -317,6 +324,7 @@ cdef void front_serve(void* self, int64_t monotonic_ns) noexcept nogil:
     f.sides[0].now_ms = store_time_ms(f.store)
     if has_threads(f):
         threads_take(f)
+    side_follow_stop(f.sides[0])
     side_serve(f.sides[0])
     ops_submit(f)
 
@@ -445,6 +453,7 @@ cdef void front_calls(Front* f, FrontCalls* calls) noexcept nogil:
     calls.data = front_data
     calls.set_tls = front_set_tls
     calls.stop = front_stop
+    calls.is_busy = front_is_busy
     calls.end = front_end
     calls.close = front_close
     calls.free = front_free

@@ -42,8 +42,8 @@ from tenure._redis.connections.local.compiled cimport notice_users, visit_side
 from tenure._redis.connections.pushes.compiled cimport hear
 from tenure._redis.connections.requests.compiled cimport op_answered, op_begin, ops_end
 from tenure._redis.connections.state.compiled cimport (
-    Client, ClientSide, Front, Op, OpChain, chain_add, directory_has_mail, front_inbox_free, front_inbox_new,
-    side_thread_free, side_thread_new,
+    STOP_NONE, Client, ClientSide, Front, Op, OpChain, chain_add, directory_has_mail, front_inbox_free, front_inbox_new,
+    is_front_stopping, side_thread_free, side_thread_new,
 )
 from tenure._store.state.compiled cimport store_time_ms
 
@@ -132,6 +132,8 @@ cdef int side_sleep_ms(ClientSide* s) noexcept nogil:
         return 0
     if notice_users(s) or notice_redirection(s):        # the loop does not wake a thread that was busy when these changed
         return 0
+    if s.stop_phase == STOP_NONE and is_front_stopping(s.front):
+        return 0
     if s.outbox.first != NULL:
         return RETRY_MS
     if side_wants_ticks(s):
@@ -139,6 +141,13 @@ cdef int side_sleep_ms(ClientSide* s) noexcept nogil:
     if s.tagged_count == 0:
         return -1
     return 0 if s.dirty.size else <int>(max(s.beat_ns - s.pass_ns, <int64_t>0) // 1000000 + 1)
+
+
+cdef void report_drained(ClientSide* s) noexcept nogil:
+    cdef bint is_drained = not side_delays_stop(s)
+    # relaxed: the flag publishes no other data, and a stopping loop loads it again at every tick
+    if s.thread.is_drained.exchange(is_drained, memory_order_relaxed) != is_drained:
+        loop_wakeup_notify(s.front.wakeup)
 
 
 cdef bint side_pass(ClientSide* s, bint more) noexcept nogil:
@@ -156,6 +165,7 @@ cdef bint side_pass(ClientSide* s, bint more) noexcept nogil:
     # acquire: pairs with the release in `tell_all_to_stop`; what the loop handed over before is seen below
     if s.thread.stopping.load(memory_order_acquire):
         s.ending = True
+    side_follow_stop(s)
     for i in range(count):
         if events[i].data.u64 == WAKEUP_TOKEN:
             loop_wakeup_drain(&s.thread.wakeup)
@@ -172,6 +182,8 @@ cdef bint side_pass(ClientSide* s, bint more) noexcept nogil:
         send_outbox(s)                                    # confirmed reads that met an expired key and go to the leader
     side_tick(s)
     notice_redirection(s)
+    if s.stop_phase != STOP_NONE:
+        report_drained(s)
     # relaxed, both: statistics
     s.gauges.passes.fetch_add(1, memory_order_relaxed)
     s.gauges.busy_ns.fetch_add(clock_monotonic_ns() - s.pass_ns, memory_order_relaxed)
@@ -302,6 +314,14 @@ cdef bint threads_tell_news(Front* f) noexcept nogil:
             loop_wakeup_notify(&f.sides[i].thread.wakeup)
         left = left or untold.size != 0
     return left
+
+
+cdef bint threads_delay_stop(const Front* f) noexcept nogil:
+    cdef uint32_t i
+    for i in range(1, f.sides_count):
+        if not f.sides[i].thread.is_drained.load(memory_order_relaxed):     # relaxed: see `report_drained`
+            return True
+    return False
 
 
 cdef void tell_all_to_stop(Front* f) noexcept nogil:

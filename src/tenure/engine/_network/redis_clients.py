@@ -78,7 +78,7 @@ class RedisClients:
         if endpoints is None:
             return None
         with delaying_forks():
-            from tenure._redis.connections.edge import RedisFrontEnd
+            from tenure._redis.connections.edge import DEFAULTS, RedisFrontEnd
             from tenure._redis.scripting.lua import scripts_lacking
 
         if not isinstance(facts.state_machine, KeyValueMachine):
@@ -108,6 +108,8 @@ class RedisClients:
             share=self._share,
             other_groups=facts.other_groups,
             stranded_after_ns=2 * config.election_ticks * config.tick_ns,
+            # The last writes of a pipeline need the rest of a short timeout, or their outcome would be unknown.
+            stop_grace_ns=min(DEFAULTS["stop_grace_ns"], config.options()["shutdown_limit_ns"] // 2),
         )
         return self.front
 

@@ -149,6 +149,7 @@ struct SideThread {
     bool started;                       // only for the thread that starts and joins it
     std::atomic<uint32_t> stopping;     // set by the loop: the thread must begin no more commands
     std::atomic<uint32_t> quiet;        // set by the thread after it saw `stopping`: it pushes no more to the inbox
+    std::atomic<bool> is_drained;       // set by the thread during a graceful stop: the loop need not wait for its clients
     std::atomic<Blob*> addresses;  // the newest table of addresses with one reference, until the thread takes it; or null
 };
 

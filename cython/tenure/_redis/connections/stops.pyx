@@ -1,0 +1,99 @@
+"""Decides what the clients of one thread may finish when the member stops, and how long the loop waits for them.
+
+A stopping member closes a connection at its next command on data. In the middle of a pipeline that does harm: redis-py sends
+the whole pipeline again, and ioredis fails a transaction of which it has some replies. So a stop has two phases.
+
+1. For `stop_grace_ns`, a client that was in a pipeline when the stop began goes on, except with a blocking command. The
+   protocol does not mark the end of a pipeline, so it ends when all requests are answered and no other has arrived.
+2. Afterwards such a client only completes an open transaction, and only from the input that had arrived by then.
+
+`Client.grace_bytes` has no limit in the first phase, and counts that input in the second. `may_begin_at_stop` applies the
+rules to a request, and `flush_client` notices the end of a pipeline. Only the side's own thread may call these functions.
+"""
+
+from libc.stdint cimport INT64_MAX, int64_t
+
+from tenure._redis.connections.requests.compiled cimport hangs_up_at_stop
+from tenure._redis.connections.state.compiled cimport (
+    OP_IS_WRITE, STOP_FINISHES_PIPELINES, STOP_FINISHES_TRANSACTIONS, STOP_NONE, Client, ClientSide, Op, is_front_stopping,
+)
+
+cdef extern from "<sys/ioctl.h>" nogil:
+    const int FIONREAD
+    int ioctl(int fd, int request, int* value) noexcept
+
+cdef enum:
+    TLS_BUFFERED_BYTES = 65536      # an allowance for input that the TLS library has taken from the socket, but still holds
+
+
+cdef bint is_in_pipeline(ClientSide* s, Client* c) noexcept nogil:
+    """Whether the client has sent more than one request without waiting, or the member is in the middle of its input."""
+    if c.ops > 1 or c.input_head < c.input.size:
+        return True
+    return (c.ops != 0 or c.transaction.open or c.readable or unsent(c) != 0) and has_more_input(s, c)
+
+
+cdef int64_t arrived_bytes(const Client* c) noexcept nogil:
+    cdef int in_socket = 0
+    ioctl(c.fd, FIONREAD, &in_socket)       # if this fails, only the buffered input counts
+    return <int64_t>(c.input.size - c.input_head) + in_socket + (<int64_t>TLS_BUFFERED_BYTES if c.tls != NULL else 0)
+
+
+cdef void begin_grace(ClientSide* s) noexcept nogil:
+    cdef size_t i
+    cdef Client* c
+    s.stop_phase = STOP_FINISHES_PIPELINES
+    s.grace_until_ns = s.pass_ns + s.front.config.stop_grace_ns
+    for i in range(s.clients.size):
+        c = s.clients.data[i]
+        if c != NULL and is_in_pipeline(s, c):
+            c.grace_bytes = INT64_MAX
+
+
+cdef void end_grace(ClientSide* s) noexcept nogil:
+    cdef size_t i
+    cdef Client* c
+    s.stop_phase = STOP_FINISHES_TRANSACTIONS
+    for i in range(s.clients.size):
+        c = s.clients.data[i]
+        if c == NULL or c.grace_bytes == 0:
+            continue
+        c.grace_bytes = arrived_bytes(c) if c.transaction.open else 0
+        c.readable = True                   # the loop would not wait for epoll to report the rest
+        if may_read(s, c):
+            mark_ready(s, c)
+
+
+cdef inline void side_follow_stop(ClientSide* s) noexcept nogil:
+    """Enters the phase that is due. The first must begin before the side handles events that came after the stop."""
+    if s.stop_phase == STOP_NONE and is_front_stopping(s.front):
+        begin_grace(s)
+    if s.stop_phase == STOP_FINISHES_PIPELINES and s.grace_until_ns <= s.pass_ns:
+        end_grace(s)
+
+
+cdef bint awaits_write(const Client* c) noexcept nogil:
+    """Whether a write is under way. The forwarder does not know of one that is still on its way from an I/O thread."""
+    cdef const Op* op = c.first if c.ops_kind == OP_IS_WRITE and not c.blocked else NULL
+    while op != NULL:
+        if not op.answered and hangs_up_at_stop(op.command):
+            return True
+        op = op.next
+    return False
+
+
+cdef bint is_finishing(const ClientSide* s, const Client* c) noexcept nogil:
+    if c.grace_bytes == 0 or c.lingering:
+        return False
+    return s.stop_phase == STOP_FINISHES_PIPELINES or (c.transaction.open and c.ready)
+
+
+cdef bint side_delays_stop(const ClientSide* s) noexcept nogil:
+    """Call after a pass. Whether the loop must keep running for one of the side's clients."""
+    cdef size_t i
+    cdef const Client* c
+    for i in range(s.clients.size):
+        c = s.clients.data[i]
+        if c != NULL and (is_finishing(s, c) or awaits_write(c)):
+            return True
+    return False
