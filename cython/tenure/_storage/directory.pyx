@@ -6,7 +6,7 @@ One thread at a time; owns the lock; never touches a directory that is not certa
 """
 
 cimport cython
-from libc.errno cimport EAGAIN, EDQUOT, EIO, ENAMETOOLONG, ENOMEM, ENOSPC
+from libc.errno cimport EAGAIN, EDQUOT, EIO, ENAMETOOLONG, ENOMEM, ENOSPC, ENOTEMPTY
 from libc.stdint cimport uint8_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcmp, memcpy, memset, strcmp, strlen, strncmp
@@ -79,7 +79,7 @@ cdef bint check_empty(const Directory* directory, StorageError* error) noexcept 
         for i in range(names.size):
             if not is_ours(names.data[i].text):
                 path_join(path, directory.path, names.data[i].text)
-                storage_error_set(error, STORAGE_BAD_DIRECTORY, 0, 0, path)
+                storage_error_set(error, STORAGE_BAD_DIRECTORY, ENOTEMPTY, 0, path)
                 result = -1
                 break
     names.release()

@@ -1,10 +1,11 @@
 """Errors of the storage package: a struct below the Python edge, an exception of `tenure.errors` at it. Pure."""
 
-from libc.errno cimport EACCES, EDQUOT, EIO, EMFILE, ENFILE, ENOSPC, EPERM
+from libc.errno cimport EACCES, EDQUOT, EIO, EMFILE, ENFILE, ENOSPC, ENOTEMPTY, EPERM
 from libc.stdint cimport int32_t, uint64_t
 from libc.string cimport memset, strlen
 
 import os
+import shlex
 
 from tenure import errors
 
@@ -13,6 +14,7 @@ REMEDIES = (
     "it then needs all members in its settings, or --join. "
     "Otherwise keep the directory: if they cannot get a leader, or there are none, `tenure recover` saves what is intact"
 )
+WORK_FOLDERS = frozenset({"recovered", "restoring", "upgraded"})        # where commands build a directory's new files
 
 
 cdef void storage_error_set(
@@ -48,7 +50,7 @@ cdef object storage_exception(const StorageError* error):
     if error.code == STORAGE_OLDER_FORMAT:
         return errors.OlderFormat(
             f"{path} was written by the first version of tenure; nothing was changed: "
-            f"convert it with `tenure upgrade {os.path.dirname(path)}`",
+            f"convert it with `tenure upgrade {shlex.quote(os.path.dirname(path))}`",
             path=path, found=error.offset, supported=error.errno_value)
     if error.code == STORAGE_FOREIGN:
         return errors.ForeignCluster(
@@ -61,12 +63,27 @@ cdef object storage_exception(const StorageError* error):
     if error.detail == DETAIL_IDENTITY:
         return errors.StorageError(f"{path} is damaged; nothing was changed. {REMEDIES}", path=path)
     if error.code == STORAGE_BAD_DIRECTORY:
-        return errors.StorageError(f"{path}: not a complete tenure data directory", path=path, errno=number)
+        return errors.StorageError(describe_bad_directory(error), path=path)
     if error.code == STORAGE_REMOVED:
         return errors.StorageError(f"{path} was removed or moved while the log was open", path=path, errno=number)
     if error.code == STORAGE_MISUSE:
         return errors.InvalidArgument("entries must follow each other and the log, and fit a record")
     return errors.StorageError(f"{path}: {reason or 'storage failed'}{owner_of(path, number)}", path=path, errno=number)
+
+
+cdef str bad_directory_of(const StorageError* error):
+    """The directory of a STORAGE_BAD_DIRECTORY. With ENOTEMPTY it has no identity, and the path is one of its entries."""
+    path = os.fsdecode(error.path)
+    return os.path.dirname(path) if error.errno_value == ENOTEMPTY else path
+
+
+cdef str describe_bad_directory(const StorageError* error):
+    directory = bad_directory_of(error)
+    if error.errno_value != ENOTEMPTY or has_files_of_tenure(directory):
+        return f"{directory}: not a complete tenure data directory"
+    return (
+        f"{directory} is not a tenure data directory, and already contains {os.path.basename(os.fsdecode(error.path))!r}; "
+        "nothing was changed: give the store a new or empty directory of its own")
 
 
 cdef str finding_of(const StorageError* error):
@@ -90,18 +107,29 @@ cdef object refusal_to_start(const StorageError* error):
     if (
             (error.code == STORAGE_CORRUPT and error.detail != DETAIL_OTHER_MACHINE)
             or (error.code == STORAGE_IO and error.errno_value == EIO)
-            or (error.code == STORAGE_BAD_DIRECTORY and error.detail == DETAIL_NONE and had_member(refusal.path))):
+            or (error.code == STORAGE_BAD_DIRECTORY and error.detail == DETAIL_NONE and had_member(bad_directory_of(error)))):
         refusal.args = (f"{refusal}. {REMEDIES}", *refusal.args[1:])
     return refusal
 
 
-cdef bint had_member(path) except -1:
-    """Whether the directory, or that of this file, has parts of a member. A folder of other files must not be emptied."""
+cdef list names_in(directory):
     try:
-        names = os.listdir(path if os.path.isdir(path) else os.path.dirname(path))
+        return os.listdir(directory)
     except OSError:
-        return False
-    if "recovered" in names or "restoring" in names or "upgraded" in names:
+        return []
+
+
+cdef bint has_files_of_tenure(directory) except -1:
+    for name in names_in(directory):
+        if name in WORK_FOLDERS or name.startswith(("wal-", "snap-", "snapnew-")):
+            return True
+    return False
+
+
+cdef bint had_member(directory) except -1:
+    """Whether the directory has parts of a member. A folder of other files must not be emptied."""
+    names = names_in(directory)
+    if WORK_FOLDERS.intersection(names):
         return False    # a command was interrupted, and must be repeated
     for name in names:
         if name == "identity" or name.startswith("wal-"):

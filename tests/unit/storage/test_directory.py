@@ -109,6 +109,15 @@ def test_a_directory_with_unrelated_files_is_not_touched(open_log, folder):
         open_log()
     assert caught.value.path == str(folder / "thesis.txt")
     assert everything(folder) == {"thesis.txt": b"years of work"}
+    assert str(caught.value).startswith(f"{folder} is not a tenure data directory, and already contains 'thesis.txt'")
+    assert str(caught.value).endswith("a new or empty directory of its own")
+
+
+def test_the_parent_of_a_data_directory_is_not_taken_for_a_damaged_one(open_log, folder):
+    (folder / "member-1").mkdir(parents=True)
+    (folder / "member-1" / "identity").touch()
+    with pytest.raises(errors.StorageError, match=r"already contains 'member-1'.* of its own$"):
+        open_log()
 
 
 def test_a_log_without_identity_is_not_a_fresh_directory(open_log, folder):
@@ -117,6 +126,7 @@ def test_a_log_without_identity_is_not_a_fresh_directory(open_log, folder):
     with pytest.raises(errors.StorageError) as caught:
         open_log()
     assert "wal-" in caught.value.path
+    assert str(caught.value).startswith(f"{folder}: not a complete tenure data directory")
 
 
 def test_a_second_process_is_refused_while_the_first_has_the_directory_open(open_log, folder):
