@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import logging
+import shlex
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
@@ -43,9 +44,16 @@ member {id} is now the only member of cluster {cluster}; the old files are in {k
 Start it, and let new members join it:
 
     {start}"""
-SERVE = "tenure serve --cluster {cluster} --id {id} --member {id}={address} --directory {directory}"
+SERVE = """\
+tenure serve --cluster {cluster} --id {id} --member {quoted_member} --directory {quoted_directory}
+
+That command has none of your settings, such as client addresses and credentials. To go on with your usual settings
+file, remove the other members from it, set cluster = "{cluster}",
+check that member {id} has peer = "{address}", and run:
+
+    tenure serve FILE --id {id} --directory {quoted_directory}"""
 IN_GROUPS = """\
-tenure serve FILE --cluster {cluster} --id {id} --directory {directory}
+tenure serve FILE --cluster {cluster} --id {id} --directory {quoted_directory}
 
 It is still {share}. FILE has the settings of all groups: keep its `cluster`, and remove the lost members from it.
 This member, and those that join it, need FILE and this --cluster at every start.
@@ -127,6 +135,8 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
         )
     else:
         facts = {"id": made.member_id, "cluster": made.cluster_id, "address": own_address, "directory": str(directory)}
+        facts["quoted_directory"] = shlex.quote(str(directory))
+        facts["quoted_member"] = shlex.quote(f"{made.member_id}={own_address}")  # an IPv6 address has brackets
         is_python = has_python_machine(Path(directory))
         how = OWN_MACHINE if is_python else SERVE if made.groups == 1 else EMBED
         start = (IN_GROUPS if made.share else how).format(groups=made.groups, share=made.share, **facts)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import uuid
 
 import pytest
@@ -43,6 +44,16 @@ def test_typing_it_does_it(directory):
     new = cluster_of(directory)
     assert new != OLD
     assert f"tenure serve --cluster {new} --id 2 --member 2=10.0.0.2:7101 --directory {directory}" in done.stdout
+
+
+def test_the_printed_commands_are_quoted_for_a_shell(directory):
+    directory = directory.rename(directory.with_name("the shop's data"))
+    printed = recover(directory, address="[::1]:7101", typed="recover member 2\n").stdout
+    with_flags, with_file = (shlex.split(line) for line in printed.splitlines() if "tenure serve" in line)
+    assert with_flags[-2:] == ["--directory", str(directory)]
+    assert "--member '2=[::1]:7101'" in printed
+    assert with_file == ["tenure", "serve", "FILE", "--id", "2", "--directory", str(directory)]
+    assert f'cluster = "{cluster_of(directory)}"' in printed
 
 
 @pytest.mark.parametrize("typed", ["", "\n", "y\n", "yes\n", "recover member 1\n", "recover\n"])
