@@ -104,7 +104,7 @@ def was_always_alone(directory: str) -> bool:
 
 
 def described_member(location: Directory | SettingsFile, given: MemberArguments) -> tuple[str, MemberArguments]:
-    from tenure._configuration.settings_file import parse_settings  # it loads the admin server
+    from tenure._configuration.settings_file import Remedies, parse_settings  # it loads the admin server
 
     table = settings_table(location, given.member_id)
     refuse_groups(table)
@@ -121,7 +121,8 @@ def described_member(location: Directory | SettingsFile, given: MemberArguments)
         table["config"] = (
             {"snapshot_every": given.config.snapshot_every} | described | chosen
         )  # it may be a `UsualValue`
-    settings = parse_settings(table, token=os.environ.get("TENURE_ADMIN_TOKEN") or None, **listen_flags())
+    token = os.environ.get("TENURE_ADMIN_TOKEN") or None
+    settings = parse_settings(table, token=token, remedies=Remedies(), **listen_flags())
     found = arguments_of(settings, given)
     found = dataclasses.replace(
         found,

@@ -57,6 +57,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "MemberAddresses",
+    "Remedies",
     "Settings",
     "admin_token",
     "config_table",
@@ -79,7 +80,22 @@ KNOWN = {
 }
 FILES = {"admin_token_file", "redis_password_file", "dynamodb_keys_file", *CREDENTIAL_FILES}
 PASSWORD_VARIABLE = "TENURE_REDIS_PASSWORD"
-ASK_FOR_ID = "set TENURE_MEMBER_ID, or use --id to say which member this is"
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Remedies:
+    """What an error advises for each missing setting. Callers differ in their options, and the defaults name none."""
+
+    members: str = "list them in the settings file"
+    id: str = "set TENURE_MEMBER_ID"
+    directory: str = "set `directory` in the settings file"
+
+
+SERVE_REMEDIES = Remedies(
+    members="name a settings file that lists them, or use --member",
+    id="set TENURE_MEMBER_ID, or use --id",
+    directory="use --directory",
+)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -202,6 +218,7 @@ def parse_settings(
     overrides: dict[str, str] | None = None,
     io_threads: int | None = None,
     files: Mapping[str, str | None] | None = None,
+    remedies: Remedies = SERVE_REMEDIES,
 ) -> Settings:
     """Settings from a file's contents and from flags, which win.
 
@@ -216,14 +233,13 @@ def parse_settings(
     if isinstance(own_id, int) and peer is not None:
         named[own_id] = {**named.get(own_id, {}), "peer": peer}
     if not named:
-        raise InvalidArgument(
-            "members: none are given; name a settings file that lists them, or use --member", field="members"
-        )
+        raise InvalidArgument(f"members: none are given; {remedies.members}", field="members")
     if own_id is None and len(named) == 1:
         (own_id,) = named
     if not isinstance(own_id, int) or own_id not in named:
         known = ", ".join(map(str, sorted(named)))
-        problem = ASK_FOR_ID if own_id is None else f"{own_id!r} is not one of the members"
+        ask = f"{remedies.id} to say which member this is"
+        problem = ask if own_id is None else f"{own_id!r} is not one of the members"
         raise InvalidArgument(f"id: {problem}: {known}", field="id")
     own = dict(named[own_id])
     own = {name: table[name] for name in LISTENS if name in table} | own
@@ -246,7 +262,7 @@ def parse_settings(
         name, found = layout.cluster, layout.members[layout.share.group]
     where = directory or own.get("directory") or table.get("directory")
     if not isinstance(where, str):
-        raise InvalidArgument("directory: this member needs a data directory; use --directory", field="directory")
+        raise InvalidArgument(f"directory: this member needs a data directory; {remedies.directory}", field="directory")
     keys_file = dynamodb_keys_file(table, files or {})
     return Settings(
         cluster=name,

@@ -184,12 +184,13 @@ def restore_empty(
     file: Path, directory: Path | None, after: int, *, cluster: str | None, member_id: int | None, as_json: bool
 ) -> None:
     """`restore --empty`: the settings say which group the member is in, and who its peers are."""
-    from tenure._configuration.settings_file import load, parse_settings
+    from tenure._configuration.settings_file import Remedies, load, parse_settings
     from tenure.migration.empty_store import found_empty
 
     def found() -> dict[str, Any]:
         where = None if directory is None else str(directory)
-        settings = parse_settings(load(file), member_id=member_id, cluster=cluster, directory=where)
+        remedies = Remedies(id="use --id")
+        settings = parse_settings(load(file), member_id=member_id, cluster=cluster, directory=where, remedies=remedies)
         voters = [id for id, one in settings.members.items() if not one.learner]
         if settings.member_id not in voters:
             raise TenureError(f"member {settings.member_id} is a learner: start it with --join --learner instead")

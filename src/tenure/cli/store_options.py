@@ -140,6 +140,7 @@ def described_by(file: values.SettingsFile) -> values.Directory | MembersUrl:
     from tenure._configuration.groups import by_group
     from tenure._configuration.members import settings_table
     from tenure._configuration.settings_file import (
+        Remedies,
         addresses,
         config_table,
         member_tables,
@@ -153,7 +154,7 @@ def described_by(file: values.SettingsFile) -> values.Directory | MembersUrl:
     if groups := by_group(members):
         listed = ("+".join(",".join(str(one.redis) for one in group.values()) for group in groups),)
     if not listed:
-        return values.Directory(str(parse_settings(table).directory), takes_variables=False)
+        return values.Directory(str(parse_settings(table, remedies=Remedies()).directory), takes_variables=False)
     config = config_table(table, None)
     files = config if isinstance(config, dict) else {}
     uses_tls = "certificate_file" in files
