@@ -215,6 +215,11 @@ SIZES = re.compile(r"^ERR string exceeds .*: (\d+) bytes, where (\d+) are allowe
 
 # ----------------------------------------------------------------------------------------------------- keys and values
 
+USE_JSON = (
+    ": for dicts, lists and numbers use `store.json` (or `transaction.json`, or `coordinator.kv.json`), "
+    "or encode the value yourself, as in str(number).encode()"
+)
+
 
 def key_bytes(key: Key) -> bytes:
     """Convert a key to bytes. Text becomes UTF-8, as in Redis clients, so that both see the same key."""
@@ -239,16 +244,16 @@ def value_bytes(value: object) -> bytes:
         raise InvalidArgument(
             "value: a value is bytes: write text.encode(), and .decode() what you read", field="value"
         )
-    return as_bytes("value", value, "a value is bytes: str(number).encode(), json.dumps(thing).encode()")
+    return as_bytes("value", value, "a value is bytes", USE_JSON)
 
 
-def as_bytes(field: str, given: object, wanted: str) -> bytes:
+def as_bytes(field: str, given: object, wanted: str, remedy: str = "") -> bytes:
     """Convert bytes or any other buffer to bytes."""
     if isinstance(given, bytes):
         return given
     if isinstance(given, bytearray | memoryview):
         return bytes(given)
-    raise InvalidArgument(f"{field}: {wanted}, not {type(given).__name__}", field=field)
+    raise InvalidArgument(f"{field}: {wanted}, not {type(given).__name__}{remedy}", field=field)
 
 
 # --------------------------------------------------------------------------------------------------- timeouts and TTLs

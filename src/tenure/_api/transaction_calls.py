@@ -48,6 +48,7 @@ class TransactionCalls:
             timeout: seconds for all attempts; None: any number of attempts, with the store's default for each step.
 
         Raises:
+            InvalidArgument: `function` is a coroutine function, which needs `store.aio.run`. Nothing was written.
             Timeout: no attempt was committed in time, because of conflicts or an outage. Nothing was written.
             OutcomeUnknown: no answer to the commit came, so the transaction may or may not take effect.
             TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.

@@ -13,8 +13,10 @@ number that rises with each write. A *read view* reads one committed state.
 from __future__ import annotations
 
 import asyncio
+import inspect
 import threading
 from collections.abc import Awaitable
+from types import CoroutineType
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 from weakref import WeakValueDictionary
 
@@ -31,7 +33,7 @@ from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure._process.time_limits import time_limit
 from tenure.config import MAX_SECONDS
-from tenure.errors import Conflict, SpansGroups, StoreFull, Timeout
+from tenure.errors import Conflict, InvalidArgument, SpansGroups, StoreFull, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -255,6 +257,22 @@ def check_deadline(deadline: float | None, conflict: Conflict) -> None:
         raise Timeout(NEVER_ITS_TURN) from conflict
 
 
+def check_coroutine(coroutine: CoroutineType[Any, Any, Any], function: object, attempt: Transaction) -> None:
+    """Refuse a coroutine that was meant to run inside a blocking transaction, which would end before it starts.
+
+    A plain function may return any other coroutine, for its caller to await after the commit.
+    """
+    arguments = inspect.getcoroutinelocals(coroutine).values()
+    if inspect.iscoroutinefunction(function) or any(one is attempt for one in arguments):
+        coroutine.close()
+        raise InvalidArgument(
+            "function: a blocking `run` cannot await it, so nothing was written. Define it without `async`, or await "
+            "`store.aio.run` (for a coordinator, `coordinator.kv.aio.run`), which takes an `async def` function "
+            "except with `tenure.connect`",
+            field="function",
+        )
+
+
 class Transactions:
     """Creates a store's transactions, and retries them after conflicts. Any thread, any event loop."""
 
@@ -277,7 +295,10 @@ class Transactions:
             while True:
                 try:
                     with self.begin(left_of(deadline)) as attempt:
-                        return function(attempt)
+                        result = function(attempt)
+                        if isinstance(result, CoroutineType):
+                            check_coroutine(result, function, attempt)
+                        return result
                 except Conflict as conflict:
                     check_deadline(deadline, conflict)
                     if turn is None:

@@ -270,6 +270,40 @@ def test_run_calls_its_function_again_after_a_conflict(store, plain):
     assert (store.run(double), seen, plain["a"]) == (2, [b"1", b"2"], b"22")
 
 
+def test_a_blocking_run_refuses_a_function_that_it_would_have_to_await(plain):
+    async def write(transaction):
+        transaction["a"] = b"1"
+
+    def wrapper(transaction):
+        transaction["a"] = b"2"
+        return write(transaction)
+
+    for function in (write, wrapper):
+        with pytest.raises(InvalidArgument, match=r"store\.aio\.run.*coordinator\.kv\.aio\.run"):
+            plain.run(function)
+    assert "a" not in plain
+
+
+def test_a_plain_function_may_return_a_coroutine_for_after_the_commit(plain):
+    def write(transaction):
+        transaction["a"] = b"1"
+        return asyncio.sleep(0, "notified")
+
+    assert (asyncio.run(plain.run(write)), plain["a"]) == ("notified", b"1")
+
+
+def test_the_error_for_a_dict_as_a_value_names_json(store):
+    for write in (
+        lambda: store.set("a", {}),
+        lambda: store.set_many({"a": {}}),
+        lambda: store.set_if_absent("a", {}),
+        lambda: store.compare_and_set("a", b"1", {}),
+        lambda: store.run(lambda transaction: transaction.set("a", {})),
+    ):
+        with pytest.raises(InvalidArgument, match=r"not dict: .*`store\.json`"):
+            write()
+
+
 # ------------------------------------------------------------------------------------------------------------ services
 
 
