@@ -31,7 +31,7 @@ TERMS = {
     "fence": "the check of the leader's lease that makes a read from memory safe",
     "lease_read": "that check on a running leader; it sends no message",
     "kv.get": "that check and the lookup of a key: what a read usually costs on the leader",
-    "grant": 'what lets a follower read from memory too, with reads="everywhere"',
+    "grant": 'what lets a follower read from memory too, with Config(reads="everywhere")',
     "ReadIndex": "a read without a lease, which asks a majority of the members",
     "durable": "synced to the disks of a majority before the call returns",
     "skeleton": "the same messages and disk syncs without Raft or a store: what this machine needs anyway",
