@@ -43,6 +43,7 @@ cdef enum CommandFlags:
     # For a command with keys: whatever its options, it replies with a number, a status or an id, or with numbers for each
     # argument. So the size of the reply does not depend on what is stored.
     FLAG_SHORT_REPLY = 1 << 18
+    FLAG_LINEAR = 1 << 19       # with FLAG_SHORT_REPLY: each call may still copy or search a whole value
 
 cdef enum CommandGroup:
     GROUP_GENERIC, GROUP_STRING, GROUP_BITMAP, GROUP_HASH, GROUP_LIST, GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM

@@ -13,7 +13,7 @@ from .cluster import cluster
 ALLOWANCE_BYTES, MAX_PENDING, ELEMENTS = 10_000, 50, 1000
 SHORT = """RPUSH list a; LREM list 1 a; LSET list 0 a; LTRIM list 0 -1; LLEN list; EXPIRE list 9999; HSET hash a 1;
     HDEL hash a; SADD set a; SREM set a; ZADD zset 1 a; ZREM zset a; XADD stream * a 1; XACK stream group 1-1;
-    XCLAIM stream group worker 0 1-1 JUSTID; SORT list ALPHA STORE sorted; APPEND text a; SET text get NX; DEL sorted"""
+    XCLAIM stream group worker 0 1-1 JUSTID; SET text get NX; PERSIST list"""
 
 
 @pytest.fixture(scope="module")
@@ -58,9 +58,15 @@ def test_commands_with_short_replies_do_not_wait_for_each_other(group, setup):
 
 @pytest.mark.parametrize(
     "command",
-    ["LPOP list", "SET text a NX GET", "SORT list ALPHA GET store", "XCLAIM stream group justid 0 1-1"],
+    ["LPOP list", "SET text a NX GET", "XCLAIM stream group justid 0 1-1"],
 )
 def test_a_command_that_may_return_a_large_value_uses_up_the_allowance(group, command):
+    check_begun_at_once(group, f"{command};" * 3, 1)
+
+
+@pytest.mark.parametrize("command", ["SETBIT text 1 1", "APPEND text a", "COPY set copy", "SUNIONSTORE set set"])
+def test_a_command_that_copies_a_large_value_uses_up_the_allowance(group, command):
+    """The time limit of each command runs while it waits for the earlier ones."""
     check_begun_at_once(group, f"{command};" * 3, 1)
 
 

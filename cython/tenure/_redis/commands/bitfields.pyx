@@ -5,9 +5,9 @@ from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_BITMAP, Call, changed, declare, find_typed,
-    is_word, parse_integer, peek_key, read_typed, reply_array, reply_error, reply_integer, reply_nil, reply_syntax, string_of,
-    take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_LINEAR, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_BITMAP, Call, changed,
+    declare, find_typed, is_word, parse_integer, peek_key, read_typed, reply_array, reply_error, reply_integer, reply_nil,
+    reply_syntax, string_of, take_integer,
 )
 from tenure._store.state.compiled cimport MAX_VALUE, TYPE_STRING, splice_string
 from tenure._store.tree.compiled cimport Item, Key
@@ -267,7 +267,7 @@ cdef void bitfield_ro(Call* c) noexcept nogil:
     run_bitfield(c, True)
 
 
-declare(b"bitfield", bitfield, -2, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_BITMAP, b"3.2.0",
-        b"Reads and changes integers of any width in a string.")
+declare(b"bitfield", bitfield, -2, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_BITMAP,
+        b"3.2.0", b"Reads and changes integers of any width in a string.")
 declare(b"bitfield_ro", bitfield_ro, -2, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_BITMAP, b"6.0.0",
         b"Reads integers of any width in a string.")

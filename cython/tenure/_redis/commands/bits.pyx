@@ -5,8 +5,8 @@ from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_BITMAP, Call, changed, declare, find_typed,
-    is_word, parse_integer, read_typed, reply_error, reply_integer, reply_syntax, string_of, take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_LINEAR, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_BITMAP, Call, changed,
+    declare, find_typed, is_word, parse_integer, read_typed, reply_error, reply_integer, reply_syntax, string_of, take_integer,
 )
 from tenure._store.state.compiled cimport MAX_VALUE, NEVER, TYPE_STRING, drop_key, may_have, put_string, splice_string
 from tenure._store.tree.compiled cimport Item, Key
@@ -254,12 +254,12 @@ cdef void bitop(Call* c) noexcept nogil:
     result.release()
 
 
-declare(b"bitcount", bitcount, -2, FLAG_READ | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_BITMAP, b"2.6.0",
+declare(b"bitcount", bitcount, -2, FLAG_READ | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_BITMAP, b"2.6.0",
         b"Counts the bits that are set.")
-declare(b"bitop", bitop, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 2, -1, 1, GROUP_BITMAP, b"2.6.0",
-        b"Stores the result of a bitwise operation on strings.")
-declare(b"bitpos", bitpos, -3, FLAG_READ | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_BITMAP, b"2.8.7",
+declare(b"bitop", bitop, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY | FLAG_LINEAR, 2, -1, 1, GROUP_BITMAP,
+        b"2.6.0", b"Stores the result of a bitwise operation on strings.")
+declare(b"bitpos", bitpos, -3, FLAG_READ | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_BITMAP, b"2.8.7",
         b"Finds the first set or clear bit.")
 declare(b"getbit", getbit, 3, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_BITMAP, b"2.2.0", b"Returns a bit.")
-declare(b"setbit", setbit, 4, FLAG_WRITE | FLAG_GROWS | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_BITMAP, b"2.2.0",
+declare(b"setbit", setbit, 4, FLAG_WRITE | FLAG_GROWS | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_BITMAP, b"2.2.0",
         b"Sets a bit and returns the old one.")

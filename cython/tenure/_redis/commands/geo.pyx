@@ -6,8 +6,8 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_GEO, Call, changed, declare,
-    is_word, parse_float, read_typed, reply_array, reply_bulk, reply_error, reply_integer, reply_nil, reply_nil_array,
+    FLAG_GROWS, FLAG_LINEAR, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_GEO, Call, changed,
+    declare, is_word, parse_float, read_typed, reply_array, reply_bulk, reply_error, reply_integer, reply_nil, reply_nil_array,
     reply_number, reply_syntax, take_float, take_integer,
 )
 from tenure._redis.encodings.compiled cimport (
@@ -508,5 +508,5 @@ declare(b"georadiusbymember", georadiusbymember, -5, FLAG_WRITE | FLAG_GROWS | F
 declare(b"georadiusbymember_ro", georadiusbymember, -5, FLAG_READ, 1, 1, 1, GROUP_GEO, b"3.2.10",
         b"Returns the locations around another one.")
 declare(b"geosearch", geosearch, -7, FLAG_READ, 1, 1, 1, GROUP_GEO, b"6.2.0", b"Returns the locations in a circle or a box.")
-declare(b"geosearchstore", geosearchstore, -8, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, 2, 1, GROUP_GEO,
-        b"6.2.0", b"Stores the locations in a circle or a box.")
+declare(b"geosearchstore", geosearchstore, -8, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 2, 1,
+        GROUP_GEO, b"6.2.0", b"Stores the locations in a circle or a box.")

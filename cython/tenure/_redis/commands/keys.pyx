@@ -4,9 +4,9 @@ from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 from libc.stdio cimport snprintf
 
 from tenure._redis.compiled cimport (
-    FLAG_DANGEROUS, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_NO_TOUCH, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_GENERIC,
-    GROUP_SERVER, Call, announce, changed, date_of_time, declare, find_key, is_word, read_key, reply_error, reply_integer,
-    reply_ok, reply_simple, reply_syntax, take_integer, time_of_date, type_name,
+    FLAG_DANGEROUS, FLAG_FAST, FLAG_GROWS, FLAG_LINEAR, FLAG_MANY, FLAG_NO_TOUCH, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE,
+    GROUP_GENERIC, GROUP_SERVER, Call, announce, changed, date_of_time, declare, find_key, is_word, read_key, reply_error,
+    reply_integer, reply_ok, reply_simple, reply_syntax, take_integer, time_of_date, type_name,
 )
 from tenure._store.state.compiled cimport (
     ALL_DATABASES, NEVER, NOTIFY_GENERIC, NOTIFY_NEW, Head, copy_key, drop_key, end_of, flush_database, live_between,
@@ -311,8 +311,8 @@ cdef bint take_index(Call* c, uint32_t i, const char* otherwise, int64_t* value)
 
 cdef uint32_t INSPECTS = FLAG_READ | FLAG_FAST | FLAG_NO_TOUCH | FLAG_SHORT_REPLY
 
-declare(b"copy", copy, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, 2, 1, GROUP_GENERIC, b"6.2.0",
-        b"Copies a key.")
+declare(b"copy", copy, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 2, 1, GROUP_GENERIC,
+        b"6.2.0", b"Copies a key.")
 declare(b"dbsize", dbsize, 1, FLAG_READ | FLAG_FAST, 0, 0, 0, GROUP_SERVER, b"1.0.0", b"Counts the keys of the database.")
 declare(b"del", del_, -2, FLAG_WRITE | FLAG_MANY | FLAG_SHORT_REPLY, 1, -1, 1, GROUP_GENERIC, b"1.0.0", b"Deletes keys.")
 declare(b"exists", exists, -2, INSPECTS, 1, -1, 1, GROUP_GENERIC, b"1.0.0", b"Counts which of the keys exist.")

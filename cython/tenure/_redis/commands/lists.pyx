@@ -6,9 +6,9 @@ from libc.string cimport memcmp, memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_LIST, Call, announce,
-    announce_changes, changed, copy_keys, declare, find_typed, is_word, parse_integer, peek_key, reply_array, reply_bulk,
-    reply_error, reply_integer, reply_nil, reply_nil_array, reply_ok, reply_syntax, reply_wrong_arity, still_lacks,
+    FLAG_FAST, FLAG_GROWS, FLAG_LINEAR, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_LIST, Call,
+    announce, announce_changes, changed, copy_keys, declare, find_typed, is_word, parse_integer, peek_key, reply_array,
+    reply_bulk, reply_error, reply_integer, reply_nil, reply_nil_array, reply_ok, reply_syntax, reply_wrong_arity, still_lacks,
     take_integer,
 )
 from tenure._redis.encodings.compiled cimport Position, position_between, position_copy, position_key, position_step
@@ -599,8 +599,8 @@ cdef void count_matches(
 
 
 declare(b"lindex", lindex, 3, FLAG_READ, 1, 1, 1, GROUP_LIST, b"1.0.0", b"Returns an element by its index.")
-declare(b"linsert", linsert, 5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST, b"2.2.0",
-        b"Inserts an element before or after another.")
+declare(b"linsert", linsert, 5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_LIST,
+        b"2.2.0", b"Inserts an element before or after another.")
 declare(b"llen", llen, 2, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST, b"1.0.0",
         b"Returns the length of a list.")
 declare(b"lmove", lmove, 5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 2, 1, GROUP_LIST, b"6.2.0",
@@ -615,7 +615,7 @@ declare(b"lpush", lpush, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | F
 declare(b"lpushx", lpushx, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST,
         b"2.2.0", b"Prepends elements if the list exists.")
 declare(b"lrange", lrange, 4, FLAG_READ, 1, 1, 1, GROUP_LIST, b"1.0.0", b"Returns a range of elements.")
-declare(b"lrem", lrem, 4, FLAG_WRITE | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST, b"1.0.0",
+declare(b"lrem", lrem, 4, FLAG_WRITE | FLAG_MANY | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_LIST, b"1.0.0",
         b"Removes matching elements.")
 declare(b"lset", lset, 4, FLAG_WRITE | FLAG_GROWS | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST, b"1.0.0",
         b"Sets an element by its index.")

@@ -6,7 +6,7 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_SET, Call,
+    FLAG_FAST, FLAG_GROWS, FLAG_LINEAR, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_SET, Call,
     announce_changes, changed, copy_keys, declare, find_typed, is_word, parse_integer, random_below, read_typed, reply_array,
     reply_bulk, reply_error, reply_integer, reply_nil, reply_set, reply_syntax, sample_ranks, take_integer,
 )
@@ -377,13 +377,13 @@ declare(b"sadd", sadd, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLA
         b"Adds members.")
 declare(b"scard", scard, 2, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SET, b"1.0.0", b"Counts the members.")
 declare(b"sdiff", sdiff, -2, FLAG_READ, 1, -1, 1, GROUP_SET, b"1.0.0", b"Returns the difference of sets.")
-declare(b"sdiffstore", sdiffstore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, -1, 1, GROUP_SET, b"1.0.0",
-        b"Stores the difference of sets.")
+declare(b"sdiffstore", sdiffstore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, -1, 1,
+        GROUP_SET, b"1.0.0", b"Stores the difference of sets.")
 declare(b"sinter", sinter, -2, FLAG_READ, 1, -1, 1, GROUP_SET, b"1.0.0", b"Returns the intersection of sets.")
 declare(b"sintercard", sintercard, -3, FLAG_READ | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SET, b"7.0.0",
         b"Counts the members of the intersection of sets.")
-declare(b"sinterstore", sinterstore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, -1, 1, GROUP_SET, b"1.0.0",
-        b"Stores the intersection of sets.")
+declare(b"sinterstore", sinterstore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, -1, 1,
+        GROUP_SET, b"1.0.0", b"Stores the intersection of sets.")
 declare(b"sismember", sismember, 3, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SET, b"1.0.0",
         b"Checks whether a member exists.")
 declare(b"smembers", smembers, 2, FLAG_READ, 1, 1, 1, GROUP_SET, b"1.0.0", b"Returns all members.")
@@ -396,5 +396,5 @@ declare(b"srandmember", srandmember, -2, FLAG_READ, 1, 1, 1, GROUP_SET, b"1.0.0"
 declare(b"srem", srem, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SET, b"1.0.0",
         b"Removes members.")
 declare(b"sunion", sunion, -2, FLAG_READ, 1, -1, 1, GROUP_SET, b"1.0.0", b"Returns the union of sets.")
-declare(b"sunionstore", sunionstore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, -1, 1, GROUP_SET, b"1.0.0",
-        b"Stores the union of sets.")
+declare(b"sunionstore", sunionstore, -3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, -1, 1,
+        GROUP_SET, b"1.0.0", b"Stores the union of sets.")

@@ -7,8 +7,9 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_SORTED_SET, Call, declare, is_word,
-    parse_float, parse_integer, read_key, reply_error, reply_integer, reply_syntax, reply_wrong_type, take_integer,
+    FLAG_GROWS, FLAG_LINEAR, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_SORTED_SET, Call,
+    declare, is_word, parse_float, parse_integer, read_key, reply_error, reply_integer, reply_syntax, reply_wrong_type,
+    take_integer,
 )
 from tenure._redis.encodings.compiled cimport (
     Scored, member_of, reply_scored, reply_scored_header, score_of, sort_scored, store_scored,
@@ -309,15 +310,17 @@ cdef void zintercard(Call* c) noexcept nogil:
 
 declare(b"zdiff", zdiff, -3, FLAG_READ | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SORTED_SET, b"6.2.0",
         b"Returns the difference of sets.")
-declare(b"zdiffstore", zdiffstore, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS | FLAG_SHORT_REPLY, 1, 1, 1,
-        GROUP_SORTED_SET, b"6.2.0", b"Stores the difference of sets.")
+declare(b"zdiffstore", zdiffstore, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS | FLAG_SHORT_REPLY | FLAG_LINEAR,
+        1, 1, 1, GROUP_SORTED_SET, b"6.2.0", b"Stores the difference of sets.")
 declare(b"zinter", zinter, -3, FLAG_READ | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SORTED_SET, b"6.2.0",
         b"Returns the intersection of sets.")
 declare(b"zintercard", zintercard, -3, FLAG_READ | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SORTED_SET, b"7.0.0",
         b"Counts the members of the intersection of sets.")
-declare(b"zinterstore", zinterstore, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS | FLAG_SHORT_REPLY, 1, 1, 1,
-        GROUP_SORTED_SET, b"2.0.0", b"Stores the intersection of sets.")
+declare(b"zinterstore", zinterstore, -4,
+        FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_SORTED_SET,
+        b"2.0.0", b"Stores the intersection of sets.")
 declare(b"zunion", zunion, -3, FLAG_READ | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_SORTED_SET, b"6.2.0",
         b"Returns the union of sets.")
-declare(b"zunionstore", zunionstore, -4, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS | FLAG_SHORT_REPLY, 1, 1, 1,
-        GROUP_SORTED_SET, b"2.0.0", b"Stores the union of sets.")
+declare(b"zunionstore", zunionstore, -4,
+        FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_SORTED_SET,
+        b"2.0.0", b"Stores the union of sets.")

@@ -5,8 +5,8 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_SORTED_SET, Call, changed, declare,
-    find_typed, is_word, read_typed, reply_error, reply_integer, reply_syntax, take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_LINEAR, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_SORTED_SET, Call, changed,
+    declare, find_typed, is_word, read_typed, reply_error, reply_integer, reply_syntax, take_integer,
 )
 from tenure._redis.encodings.compiled cimport (
     SCORE_BYTES, Scored, encode_order, member_of, reply_scored, reply_scored_header, score_of, score_order, store_scored,
@@ -416,8 +416,8 @@ declare(b"zrangebylex", zrangebylex, -4, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b
         b"Returns the members between two members.")
 declare(b"zrangebyscore", zrangebyscore, -4, FLAG_READ, 1, 1, 1, GROUP_SORTED_SET, b"1.0.5",
         b"Returns the members between two scores.")
-declare(b"zrangestore", zrangestore, -5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, 2, 1, GROUP_SORTED_SET,
-        b"6.2.0", b"Stores a range of members.")
+declare(b"zrangestore", zrangestore, -5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 2, 1,
+        GROUP_SORTED_SET, b"6.2.0", b"Stores a range of members.")
 declare(b"zremrangebylex", zremrangebylex, 4, FLAG_WRITE | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"2.8.9",
         b"Removes the members between two members.")
 declare(b"zremrangebyrank", zremrangebyrank, 4, FLAG_WRITE | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_SORTED_SET, b"2.0.0",

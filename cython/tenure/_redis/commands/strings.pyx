@@ -4,9 +4,10 @@ from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_STRING, Call, announce, changed, declare,
-    encode_integer, find_key, find_typed, is_word, parse_integer, peek_key, read_typed, reply_array, reply_bulk, reply_error,
-    reply_integer, reply_nil, reply_not_an_integer, reply_ok, reply_syntax, reply_wrong_arity, string_of, take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_LINEAR, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_STRING, Call, announce,
+    changed, declare, encode_integer, find_key, find_typed, is_word, parse_integer, peek_key, read_typed, reply_array,
+    reply_bulk, reply_error, reply_integer, reply_nil, reply_not_an_integer, reply_ok, reply_syntax, reply_wrong_arity,
+    string_of, take_integer,
 )
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
 from tenure._store.state.compiled cimport (
@@ -359,8 +360,8 @@ cdef void incrbyfloat(Call* c) noexcept nogil:
         reply_bulk(c, encoded)
 
 
-declare(b"append", append, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"2.0.0",
-        b"Appends to a string.")
+declare(b"append", append, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_STRING,
+        b"2.0.0", b"Appends to a string.")
 declare(b"decr", decr, 2, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"1.0.0",
         b"Subtracts one from an integer.")
 declare(b"decrby", decrby, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"1.0.0",
@@ -391,7 +392,7 @@ declare(b"setex", setex, 4, FLAG_WRITE | FLAG_GROWS | FLAG_SHORT_REPLY, 1, 1, 1,
         b"Sets a string and its TTL in seconds.")
 declare(b"setnx", setnx, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"1.0.0",
         b"Sets a string if its key does not exist.")
-declare(b"setrange", setrange, 4, FLAG_WRITE | FLAG_GROWS | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"2.2.0",
+declare(b"setrange", setrange, 4, FLAG_WRITE | FLAG_GROWS | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_STRING, b"2.2.0",
         b"Overwrites a part of a string.")
 declare(b"strlen", strlen_, 2, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_STRING, b"2.2.0",
         b"Returns the length of a string.")

@@ -20,7 +20,7 @@ cdef Reading read_here(
 cdef Blob* request_for_leader(
     ClientSide* s, const Client* c, const Command* command, uint32_t database, const Key* arguments,
     uint32_t count) noexcept nogil
-# Estimates how many bytes of the first key's value a reply could hold. The estimate is used only to limit how much a client
-# may have under way.
+# Estimates how many bytes of the first key's value a command could return or copy. The estimate is used only to limit how
+# much a client may have under way.
 cdef uint64_t value_bytes_of(
     ClientSide* s, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil

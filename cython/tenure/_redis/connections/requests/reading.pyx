@@ -11,12 +11,15 @@ from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
 from tenure._redis.commands.compiled cimport FixedIds, fix_stream_ids
 from tenure._redis.compiled cimport (
-    FLAG_BLOCKING, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, MAX_REPLY, Call, execute_read, keys_of,
+    FLAG_BLOCKING, FLAG_LINEAR, FLAG_READ, FLAG_SHORT_REPLY, GROUP_LIST, MAX_REPLY, Call, execute_read,
 )
 from tenure._redis.connections.state.compiled cimport error, is_word
 from tenure._store.state.compiled cimport TYPE_STRING, elements_count, is_packed, key_find, value_bytes
 from tenure._store.tree.compiled cimport Item, Root, Versions, space_at, versions_pin, versions_unpin
 from tenure._store.views.compiled cimport received_time_ms
+
+cdef enum:
+    SEARCHES_PER_COPY = 128         # LREM and LINSERT only search their list, which is about this much cheaper than a copy
 
 
 cdef inline const Root* open_root(ClientSide* s, int32_t* slot) noexcept nogil:
@@ -116,11 +119,7 @@ cdef bint has_short_reply(const Command* command, const Key* arguments, uint32_t
         return True
     if strcmp(command.name, b"set") == 0:
         return not has_option(arguments, 3, count, b"get")
-    if strcmp(command.name, b"xclaim") == 0:
-        return has_option(arguments, 5, count, b"justid")
-    if command.flags & FLAG_WRITE and command.flags & FLAG_MOVABLE_KEYS:
-        return keys_of(command, arguments, count).besides != 0      # SORT and GEORADIUS with STORE reply with a count
-    return False
+    return strcmp(command.name, b"xclaim") == 0 and has_option(arguments, 5, count, b"justid")
 
 
 cdef uint64_t value_bytes_of(
@@ -130,7 +129,11 @@ cdef uint64_t value_bytes_of(
     cdef const Item* item
     cdef const Root* root
     cdef int32_t slot
-    if command.first_key <= 0 or <uint32_t>command.first_key >= count or has_short_reply(command, arguments, count):
+    if command.first_key <= 0 or <uint32_t>command.first_key >= count:
+        return 0
+    # Linear commands keep an estimate. A thousand of them at once would outlast their time limit, and their copies would fill
+    # the memory.
+    if not command.flags & FLAG_LINEAR and has_short_reply(command, arguments, count):
         return 0
     root = open_root(s, &slot)
     item = key_find(base, root, database, arguments[command.first_key])
@@ -139,4 +142,4 @@ cdef uint64_t value_bytes_of(
     elif item != NULL:
         bytes = 32 * elements_count(base, item)
     close_root(s, slot)
-    return bytes
+    return bytes // SEARCHES_PER_COPY if command.flags & FLAG_LINEAR and command.group == GROUP_LIST else bytes
