@@ -449,12 +449,13 @@ def test_expired_keys_are_removed_quickly_without_being_read(one: Member) -> Non
 
 
 def test_commands_that_take_long_do_not_take_the_loop_for_long(one: Member) -> None:
-    """Each hashes a large value again. Between two of them all other clients have a turn."""
+    """Each reads all of a large value. Between two of them all other clients have a turn."""
+    script = "redis.call('SET', 'bits', redis.call('BITCOUNT', 'large')) return 1"
     with Wire(one.port) as wire:
         for _ in range(4):
             wire.call("APPEND", "large", b"x" * 1_000_000)
         before = one.core.gauges()["passes"]
-        wire.send(encode("EXPIRE", "large", 1000) * 512)
+        wire.send(encode("EVAL", script, 0) * 512)
         assert [wire.reply() for _ in range(512)] == [1] * 512
         passes = one.core.gauges()["passes"] - before
         assert passes > 32
