@@ -162,6 +162,7 @@ class Profile:
     leader_bias_percent: int = 50  # faults that target the leader; negative: faults that avoid it
     one_way_percent: int = 40  # partitions that block one direction only
     isolate_percent: int = 60  # partitions that cut a member off; the others cut one link
+    companion_percent: int = 0  # partitions that instead cut off a member together with one other
     pause_isolates_percent: int = 0  # pauses that start with messages waiting and end with the network cut
     freeze_isolates: bool = False  # a member whose clock stops is cut off from the others for as long
     transfer_cut_percent: int = 0  # transfers whose target becomes unreachable meanwhile
@@ -338,6 +339,34 @@ _SWARM = Profile(
     snapshot_every=300,
     retry_percent=30,
 )
+# A leader is cut off with one companion, which goes on asking it for reads. Without leases and check-quorum, that
+# leader stays long after its successor was elected. The membership changes, so the companion may be any kind of member.
+_COMPANIONS = Profile(
+    members=4,
+    spares=1,
+    least_voters=3,
+    joint_percent=70,
+    change_every_ns=1 * S,
+    check_quorum=False,
+    promise_ns=0,
+    readers=0,
+    keys=1,
+    lease_read_percent=0,
+    read_percent=70,
+    stray_percent=50,
+    probe_percent=50,
+    writer_think_max_ns=100 * MS,
+    client_timeout_ns=200 * MS,
+    drop_ppm=5_000,
+    duplicate_ppm=10_000,
+    hold_ppm=10_000,
+    partition_every_ns=5 * S,
+    companion_percent=90,
+    leader_bias_percent=90,
+    one_way_percent=10,
+    fault_min_ns=2500 * MS,
+    fault_max_ns=4 * S,
+)
 
 
 def with_grants(profile: Profile, wanted_ns: int = 10 * S) -> Profile:
@@ -382,6 +411,7 @@ PROFILES: dict[str, Profile] = {
     "grants": with_grants(_SWARM),
     "grants5": with_grants(dataclasses.replace(_SWARM, members=5), 500 * MS),
     "slow-links": dataclasses.replace(with_grants(_SWARM), turns=True, slow_link_every_ns=3 * S),
+    "companions": _COMPANIONS,
     "two": dataclasses.replace(_SWARM, members=2),
     "single": dataclasses.replace(_CRASHES, members=1, crash_every_ns=6 * S),
     "seven": dataclasses.replace(_SWARM, members=7, spares=0),

@@ -47,10 +47,34 @@ cdef void fault_event(World* w, Event* event) noexcept nogil:
     fault.at_ns = fault.from_ns = w.now_ns
     fault.kind = <int32_t>event.a
     if not w.calm and decide(w, &fault):
-        if w.recording and not w.faults.push(fault):
-            w.no_memory = True
-        harm_do(w, &fault)
+        if fault.kind == FAULT_PARTITION and takes_companion(w):
+            isolate_pair(w, fault, fault.member, anybody_else(w, &w.members[fault.member]))
+        else:
+            inject_fault(w, &fault)
     next_fault(w, <int32_t>event.a)
+
+
+cdef void inject_fault(World* w, const Fault* fault) noexcept nogil:
+    if w.recording and not w.faults.push(fault[0]):
+        w.no_memory = True
+    harm_do(w, fault)
+
+
+cdef bint takes_companion(World* w) noexcept nogil:
+    # A profile without such partitions draws no number here, so that its seeds keep their faults.
+    return w.profile.companion_percent != 0 and random_below(&w.faults_random, 100) < w.profile.companion_percent
+
+
+cdef void isolate_pair(World* w, Fault partition, int32_t member, int32_t companion) noexcept nogil:
+    """Cut two members off from the rest. Each link is a fault of its own, which shrinking can leave out."""
+    cdef int32_t other
+    for other in range(w.count):
+        if other != member and other != companion:
+            partition.other = other
+            partition.member = member
+            inject_fault(w, &partition)
+            partition.member = companion
+            inject_fault(w, &partition)
 
 
 cdef Member* current_leader(World* w) noexcept nogil:

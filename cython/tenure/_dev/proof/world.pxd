@@ -246,6 +246,7 @@ cdef struct ProfileC:
     int64_t leader_bias_percent
     int64_t one_way_percent
     int64_t isolate_percent
+    int64_t companion_percent
     int64_t freeze_isolates
     int64_t pause_isolates_percent
     int64_t transfer_cut_percent
