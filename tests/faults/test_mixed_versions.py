@@ -23,8 +23,9 @@ from tests.faults.conftest import LONG
 from tests.faults.previous import previous_commit, previous_packages
 from tests.faults.probe import LeaseProbe
 from tests.harness.member_connection import Connection
+from tests.harness.message_tap import MessageTap
 from tests.harness.process_cluster import ProcessCluster
-from tests.harness.timing import FAILOVER, NO_ELECTIONS
+from tests.harness.timing import FAILOVER, NO_ELECTIONS, STABLE
 from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Wire, encode
@@ -67,6 +68,16 @@ def has_short_removals(packages: Path) -> bool:
     """Whether the build knows the effect by which this one deletes several fields. Releases do from 39ca597c on."""
     declarations = (packages.parent / "cython/tenure/_store").rglob("*.pxd")
     return any("EFFECT_LOSE_MORE" in file.read_text() for file in declarations)
+
+
+def counts_askers(packages: Path) -> bool:
+    """Whether the build knows rule 24, by which a follower's read needs no round. Releases up to ad8c931b do not."""
+    return "ASKER_COUNTS" in (packages.parent / "cython/tenure/_raft/reads.pyx").read_text()
+
+
+def answers_with_time(packages: Path) -> bool:
+    """Whether the leader's answer to a read carries the group's time. It does from 39ca597c on."""
+    return "MSG_READ_INDEX_RESP" in (packages.parent / "cython/tenure/_raft/outbox.pyx").read_text()
 
 
 def exercise(cluster: ProcessCluster, book: Book, load: Load) -> None:
@@ -293,6 +304,47 @@ def test_workers_of_both_builds_share_a_member_and_the_former_keeper_makes_way(t
         assert new.do("store.increment('n'), store._backend.attachment(None).mapped") == (3, True)
         assert worker(former).do("store.increment('n')") == 4
     wait_until(lambda: not keepers(tmp_path))
+
+
+def check_reads(cluster: ProcessCluster, leader: int, follower: int) -> None:
+    builds = cluster.packages[leader], cluster.packages[follower]
+    tap = MessageTap(cluster.network.directions[leader, follower])
+    with Wire(cluster.redis_ports[leader]) as writer, Wire(cluster.redis_ports[follower]) as reader:
+
+        def read_takes_round() -> bool:
+            value = b"%d" % writer.call("INCR", "count")
+            before = tap.round
+            assert reader.call("GET", "count") == value
+            return tap.round > before
+
+        if all(map(counts_askers, builds)):
+            wait_until(lambda: not any(read_takes_round() for _ in range(20)), "reads need no round")
+        else:
+            assert all(read_takes_round() for _ in range(20))
+
+        writer.call("SET", "lasting", "value", "EX", 3600)
+        assert 1800 < reader.call("TTL", "lasting") <= 3600
+        for _ in range(5):
+            writer.call("SET", "brief", "value", "PX", 20)
+            time.sleep(0.03)
+            if all(map(answers_with_time, builds)):
+                assert reader.call("GET", "brief") is None
+            else:  # such a release may see an expiry late if messages are delayed
+                wait_until(lambda: reader.call("GET", "brief") is None, "the key has expired")
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("leads", ["former", "this"])
+def test_followers_of_both_builds_read_writes_and_expiries(tmp_path: Path, former: Path, leads: str) -> None:
+    """A follower's read goes without a round of heartbeats only if its build and the leader's both know that rule."""
+    cluster = ProcessCluster(tmp_path, config=replace(STABLE, upgrade_trial_s=3600.0), network="proxy")
+    cluster.packages = {1: former if leads == "former" else HERE, 2: former, 3: HERE}
+    with cluster:
+        cluster.lead_with(1)
+        for follower in (2, 3):
+            cluster.catch_up(follower)
+            check_reads(cluster, 1, follower)
 
 
 PICKLED = """

@@ -109,7 +109,7 @@ def test_every_rule_is_used_in_some_world() -> None:
 def test_every_hazard_is_expressed_or_said_why_not() -> None:
     expressed = {name[:3] for name in GAPS}
     excused = {hazard for names in NOT_EXPRESSED for hazard in re.findall(r"H\d\d", names)}
-    assert expressed | excused == {f"H{number:02}" for number in range(1, 49)}
+    assert expressed | excused == {f"H{number:02}" for number in (*range(1, 49), 65)}
     assert tuple(GAPS) == model_search.GAPS
 
 

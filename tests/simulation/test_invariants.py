@@ -66,7 +66,7 @@ def test_nothing_is_found(name: str) -> None:
 @pytest.mark.parametrize("grants", [False, True])
 def test_nothing_is_found_in_worlds_drawn_at_random(grants: bool) -> None:
     coverage = Coverage()
-    for seed in range(1, 81):
+    for seed in range(1, 101):
         profile = random_profile(seed)
         report = Simulation(seed, with_grants(profile) if grants else profile).run(operations=4_000)
         assert report.ok, report.explain()

@@ -20,7 +20,8 @@ from tenure.sim.text import BadScenario, outcome, read_world, render
 
 KEPT = find_files([Path(__file__).parent / "scenarios"])
 # Where the network loses much, reads ask a quorum, or followers renew grants, it takes many steps.
-STUBBORN = {"H03", "H14", "H22", "H23", "H27", "H37", "H39", "H43", "H46"}
+STUBBORN = {"H03", "H14", "H22", "H23", "H27", "H37", "H39", "H43", "H46", "H65"}
+FIRST_SEED = {"H44": 3}  # the earlier seeds fail, too, but take many more steps to shrink
 SMALL = 30  # decisions
 STEPS = 2_000
 
@@ -32,7 +33,7 @@ def shrunk(schedule: Schedule, max_runs: int = STEPS) -> Schedule:
 
 def failing(name: str) -> Schedule:
     scenario = SCENARIOS[name]
-    for seed in range(1, scenario.seeds + 1):
+    for seed in range(FIRST_SEED.get(name, 1), scenario.seeds + 1):
         simulation = Simulation(seed, scenario.profile, {name}, record=True, faults=scenario.faults)
         report = simulation.run(operations=scenario.operations, until_ns=scenario.until_ns)
         if not report.ok:

@@ -78,6 +78,8 @@ cdef enum Guard:
     # H45: entries that a grant's holder reports before syncing them do not count towards a commit quorum
     GUARD_GRANT_SYNC = 55
     GUARD_GRANT_PAUSE = 56          # H46: a member that has delayed commits gets no grant for a while
+    # H65: a follower's request confirms its read only if that follower and the leader are a quorum
+    GUARD_ASKER_QUORUM = 58
 
 
 cdef extern from "tenure/_raft/guards.hpp" nogil:

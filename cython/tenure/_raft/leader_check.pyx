@@ -8,8 +8,9 @@ Both checks report only what cannot occur between members with sound disks, howe
 
 - A member's term is at least the term in which its committed entries were committed, and messages of lower terms are
   dropped. So the sender was elected with these entries, or has committed them itself. A leader never changes its entries.
-- A leader answers a read only after it has committed an entry of its own term, and a quorum has confirmed that it still
-  led after the request. So its commit index covers all that any member had committed before the request.
+- A leader answers a read only after it has committed an entry of its own term, and a quorum was still in that term
+  after the read began. The asker may be part of that quorum (reads.pyx). So the leader's commit index covers all that any
+  member had committed before the read.
 
 A group that was recovered or restored has another nonce, so its messages never get here (admission.pyx). A new or replaced
 member has committed nothing. The checks belong to the hosts' rules (`found_by_all`); etcd/raft has none.

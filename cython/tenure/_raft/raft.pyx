@@ -265,7 +265,7 @@ cdef void step_leader(Raft* r, const Message* m) noexcept nogil:
         on_heartbeat_reply(r, p, m)
         membership_on_reply(r)
     elif m.type == MSG_READ_INDEX:
-        if reads_add(r, m.read_id, m.from_) != OK:
+        if reads_add(r, m.read_id, m.from_, confirms_own_read(r, p, m)) != OK:
             refuse_remote_read(r, m)
     elif m.type == MSG_GRANT_REPORT:
         grants_on_report(r, m)
@@ -327,9 +327,10 @@ cdef void step_other(Raft* r, const Message* m) noexcept nogil:
     elif m.type == MSG_READ_INDEX:
         refuse_remote_read(r, m)
     elif m.type == MSG_READ_INDEX_RESP:
-        if not m.reject and m.from_ == r.lead and m.term == r.term:
-            # Take the group's time (the shared clock for TTLs) from this answer. The heartbeat that confirmed the read
-            # carries the time too, but a full queue may have dropped that heartbeat.
+        if not m.reject:
+            # The answer may be the leader's only message since the read began. Without its time (the shared clock for
+            # TTLs), the read could return an expired key. Only this term's leader confirms reads, so the time is valid
+            # even if this member has begun a pre-vote and cleared `lead`.
             time_heard(r, m)
         read_answer_here(r, m.read_id, m.index, ERR_STEPPED_DOWN if m.reject else OK)
 
@@ -532,12 +533,15 @@ cdef int raft_read_index(Raft* r, uint64_t read_id, int64_t now_ns) noexcept nog
         return r.failed
     take_clock(r, now_ns)
     if r.role == LEADER:
-        return reads_add(r, read_id, r.config.id)
+        return reads_add(r, read_id, r.config.id, False)
     if r.lead == NO_MEMBER:
         return ERR_NO_LEADER
     m = outbox(r, MSG_READ_INDEX, r.lead)
     if m != NULL:
         m.read_id = read_id
+        # A member that has lost entries may have forgotten a later term, and the leader may not know of the loss (H35).
+        if not raft_is_behind(r):
+            m.round = ASKER_COUNTS
     return r.failed
 
 

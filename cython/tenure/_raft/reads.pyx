@@ -12,6 +12,10 @@ own term does not know what its predecessor acknowledged. Reads wait for that co
 With leases on, another member's read is answered only when this leader has applied the read's index, so that no member
 reads what the lease holder cannot (H12).
 
+A follower's request proves what its acknowledgement would: it was sent after the read began, and carries the follower's
+term. So if that follower and the leader are a quorum, as among three voters, the read needs no round (rule 24). The
+request confirms only its own read, since other reads may have begun after it was sent.
+
 The *host* is the code that drives the Raft core and does its I/O. The *proof build* is a build for the simulator, in which
 *guards* (safety checks) can be switched off (guards.pxd). Numbered rules and hazards (Hnn) are in
 docs/internals/lease-safety.md.
@@ -19,11 +23,16 @@ docs/internals/lease-safety.md.
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
 
-from tenure._raft.guards cimport GUARD_NONE_AHEAD, GUARD_OPEN_ROUND, GUARD_OWN_ROUND, guard_on
-from tenure._raft.state cimport PendingRead, Progress, Raft, tells_applied_only
+from tenure._raft.guards cimport GUARD_ASKER_QUORUM, GUARD_NONE_AHEAD, GUARD_OPEN_ROUND, GUARD_OWN_ROUND, guard_on
+from tenure._raft.state cimport REPLICATE, PendingRead, Progress, Raft, tells_applied_only
 from tenure._raft.types cimport (
-    ERR_MEMORY, ERR_OVERLOADED, ERR_STEPPED_DOWN, MAX_MEMBERS, MSG_READ_INDEX_RESP, OK, Message, ReadState,
+    ERR_MEMORY, ERR_OVERLOADED, ERR_STEPPED_DOWN, MAX_MEMBERS, MSG_READ_INDEX_RESP, OK, REFUSED_NOT, Message, ReadState,
 )
+
+cdef enum:
+    # In the `round` of a follower's request: the leader may count the request towards the read's quorum. Older releases
+    # neither set nor read this mark. Some of their followers need the round, whose heartbeat brings the group's time.
+    ASKER_COUNTS = 1
 
 
 cdef bint own_term_committed(const Raft* r) noexcept nogil:
@@ -89,7 +98,30 @@ cdef void answer_confirmed(Raft* r) noexcept nogil:
     r.reads.size = kept
 
 
-cdef int reads_add(Raft* r, uint64_t read_id, uint64_t from_) noexcept nogil:
+cdef bint is_quorum_with(const Raft* r, uint64_t other) noexcept nogil:
+    """Whether this member and `other` are a majority of the voters, in a configuration that is not joint (H65)."""
+    return (
+        other != r.config.id
+        and r.configuration.voters_count <= 3
+        and r.configuration.outgoing_count == 0
+        and ids_contain(r.configuration.voters, r.configuration.voters_count, r.config.id)
+        and ids_contain(r.configuration.voters, r.configuration.voters_count, other)
+    )
+
+
+cdef bint confirms_own_read(const Raft* r, const Progress* asker, const Message* request) noexcept nogil:
+    """Whether a follower's request of the current term makes a round unnecessary."""
+    if request.round != ASKER_COUNTS:
+        return False
+    # A member that has lost data may have forgotten a later term (H34, H35). Both checks are needed: the report of a lost
+    # disk leaves `state` as it is, and any later reply resets `refusal`, even if the member's log does not match yet.
+    if asker.state != REPLICATE or asker.refusal != REFUSED_NOT:
+        return False
+    return is_quorum_with(r, asker.id) or not guard_on(r.config.guards_off, GUARD_ASKER_QUORUM)
+
+
+cdef int reads_add(Raft* r, uint64_t read_id, uint64_t from_, bint has_quorum) noexcept nogil:
+    """Start a read on the leader. `has_quorum` says that the request itself has confirmed the leadership."""
     cdef PendingRead read
     if r.reads.size >= <size_t>r.config.max_pending_reads:
         return ERR_OVERLOADED
@@ -100,16 +132,16 @@ cdef int reads_add(Raft* r, uint64_t read_id, uint64_t from_) noexcept nogil:
     read.confirmed = False
     if own_term_committed(r):
         read.index = r.log.committed
-        if is_sole_voter(r):
+        if has_quorum or is_sole_voter(r):
             read.confirmed = True
         else:
             open_round(r)
             read.round = r.round
-    if not r.reads.push(read):
+    if read.confirmed and may_answer(r, &read):
+        answer(r, &read, OK)    # `answer_confirmed` would scan all waiting reads for each new one
+    elif not r.reads.push(read):
         fail(r, ERR_MEMORY)
         return ERR_MEMORY
-    if read.confirmed:
-        answer_confirmed(r)
     return OK
 
 

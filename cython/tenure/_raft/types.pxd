@@ -203,7 +203,8 @@ cdef struct Message:
     uint64_t log_term
     uint64_t commit         # the commit index; with leases on, capped at the leader's applied index (lease rule 6)
     uint64_t reject_hint
-    uint64_t round          # HEARTBEAT and its RESP: ReadIndex round it confirms; 0 = none
+    # HEARTBEAT and its RESP: the ReadIndex round that it confirms; 0 = none. READ_INDEX: ASKER_COUNTS (reads.pyx) or 0.
+    uint64_t round
     uint64_t read_id        # READ_INDEX and its RESP: the id that was passed to `raft_read_index`
     # TIMEOUT_NOW, VOTE: the leader of `release_term` has given up its lease. So in the election for the next term,
     # members may vote despite the promises that they made up to `release_term`.

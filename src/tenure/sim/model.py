@@ -263,6 +263,7 @@ NOT_EXPRESSED: dict[str, str] = {
     "H45": "Receiving and storing are one step, and no machine rolls back.",
     "H47": "There are no keys, and nothing expires.",
     "H48": "as H09, for a holder",
+    "H65": "A read that its own request confirms uses no lease. The simulator covers it.",
 }
 
 

@@ -405,6 +405,13 @@ SCENARIOS: dict[str, Scenario] = {
         operations=None,
         until_ns=9 * S,
     ),
+    "H65": Scenario(
+        hazard="the leader and the member that asks for a read are taken for a quorum",
+        idea="a leader is cut off with one companion, which goes on reading while the others elect a successor",
+        profile=PROFILES["companions"],
+        breaks=(READ_INDEX,),
+        operations=6_000,
+    ),
 }
 
 # Wall clocks that are seldom right. Only a rebooted machine has to rely on them.

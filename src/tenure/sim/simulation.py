@@ -57,6 +57,7 @@ GUARDS: dict[str, int] = {
     "H33": 33,
     "H34": 34,
     "H35": 35,
+    "H65": 58,
     # guards of grants
     "H36": 36,
     "H37": 37,
