@@ -35,7 +35,7 @@ typedef struct tenure_capi {
     // copies a value into the buffer if it fits; returns its size, TENURE_MISSING or TENURE_ASK
     int64_t (*fence_try_get)(tenure_fence* handle, const char* key, size_t key_size, int64_t max_age_ns, char* buffer,
                              size_t capacity);
-    int64_t (*fence_try_local_read)(tenure_fence* handle);  // as fence_try_lease_read, but a grant will do, too
+    int64_t (*fence_try_local_read)(tenure_fence* handle);  // like fence_try_lease_read, but also accepts a grant
 } tenure_capi;
 
 // The table, once tenure_import succeeded in this translation unit.

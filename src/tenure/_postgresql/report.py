@@ -25,17 +25,17 @@ MEASURING_S = 1.0
 # The names have the prefix `tenure_postgresql_`.
 COUNTERS = {
     "statements": "statements that this instance has sent",
-    "appends": "rows that it has appended",
-    "conflicts": "rows that it has offered in vain, mostly because another instance was faster",
-    "rows": "rows that it has applied",
-    "epochs": "epochs that it has seen begin: the server was restarted or replaced",
-    "losses": "times that it has found acknowledged rows lost",
-    "loads": "times that it has loaded its copy",
-    "snapshots": "snapshots that it has written",
+    "appends": "rows that this instance has appended",
+    "conflicts": "rows that this instance has failed to append, mostly because another instance was faster",
+    "rows": "rows that this instance has applied",
+    "epochs": "restarts or replacements of the server (epochs) that this instance has seen",
+    "losses": "times that this instance has found acknowledged rows missing",
+    "loads": "times that this instance has loaded its copy",
+    "snapshots": "snapshots that this instance has written",
     "failures": "statements and connections that have failed",
 }
 GAUGES = {
-    "copy_age_seconds": "since the copy was last known to be complete; it grows while nothing reads",
+    "copy_age_seconds": "time since the copy was last known to be complete; it grows while nothing reads",
     "copy_bytes": "memory that the copy takes",
     "leased_prefixes": "prefixes that are leased",
     "log_rows": "rows in the log, as measured a few seconds ago",

@@ -222,7 +222,7 @@ add(b"latency|reset", -2, b":0\r\n", NULL, GROUP_SERVER, b"2.8.13", b"Does nothi
 refuse_all((b"latency|doctor", b"latency|graph"), SEE_METRICS, GROUP_SERVER, b"2.8.13",
            b"Is refused: SLOWLOG, `tenure status` and the metrics tell more.")
 refuse(b"debug", b"-ERR DEBUG command not allowed: tenure does not implement it\r\n", GROUP_SERVER, b"1.0.0",
-       b"Is refused, as by a Redis whose settings do not allow it.")
+       b"Is refused, as in a Redis server with the default settings.")
 add(b"lolwut", -1, b"$7\r\ntenure\n\r\n", NULL, GROUP_SERVER, b"5.0.0", b"Returns the version.")
 refuse(
     b"shutdown", b"-ERR a member is stopped where it was started: by a signal, or by closing its engine\r\n", GROUP_SERVER,
