@@ -245,6 +245,7 @@ class AsyncChannel(Frames):
         # By tag: the reply, the deadline, and `is_closed`. Once a call is given up: the end of its grace, and None.
         self._pending: dict[int, tuple[asyncio.Future[Reply], float, Callable[[], bool] | None]] = {}
         self._check_due = math.inf  # by the loop's clock, which a test may have frozen; deadlines are by `now_s`
+        self._next_search = 0  # each search has several timers, and only the first one to finish it counts
         self._loop.add_reader(connection.fileno(), self._read)
 
     async def ask(self, kind: int, request: bytes, deadline: float, is_closed: Callable[[], bool]) -> Reply:
@@ -256,7 +257,7 @@ class AsyncChannel(Frames):
         try:
             self._pending[tag] = (reply, deadline, is_closed)
             self._send(REQUEST.pack(len(request), kind, tag) + request)
-            self._check_within(left_s)  # after sending, so that the member works meanwhile
+            self._check_within(left_s, self._next_search)  # after sending, so that the member works meanwhile
             return await reply
         except asyncio.CancelledError:
             self._send(REQUEST.pack(0, GIVE_UP, tag))
@@ -264,19 +265,19 @@ class AsyncChannel(Frames):
         finally:
             self._pending.pop(tag, None)
 
-    def _check_within(self, delay_s: float) -> None:
+    def _check_within(self, delay_s: float, search: int) -> None:
         """Set the timer, unless it fires soon enough. An overdue timer does not count, since it may have been lost."""
         now = self._loop.time()
         due = now + min(delay_s, STEP_S)
         if not now < self._check_due <= due + SLACK_S:
-            self._loop.call_at(due, self._check, due)
-            self._loop.call_at(due + PAUSE_S, self._check, due)  # Ctrl-C can strike before a callback's first line
+            self._loop.call_at(due, self._check, search)
+            self._loop.call_at(due + PAUSE_S, self._check, search)  # Ctrl-C can strike before a callback's first line
             self._check_due = due
 
-    def _check(self, due: float) -> None:
+    def _check(self, search: int) -> None:
         """Give up the calls that are late or whose store was closed, and end those whose grace is over."""
-        if due == self._check_due:
-            self._check_due = math.inf
+        if search < self._next_search:
+            return
         if self._output:  # the call that was to send it may have been interrupted
             self._write()
         now, earliest = now_s(), math.inf
@@ -290,8 +291,10 @@ class AsyncChannel(Frames):
             else:
                 self._resolve(tag, LOST)
                 self._pending.pop(tag, None)
+        self._check_due = math.inf
         if self._pending:
-            self._check_within(max(earliest - now, PAUSE_S))
+            self._check_within(max(earliest - now, PAUSE_S), search + 1)
+        self._next_search = search + 1  # comes last, so that an interrupted search is repeated
 
     def _resolve(self, tag: int, reply: Reply) -> None:
         waiting = self._pending.get(tag)

@@ -5,8 +5,10 @@ The test plays a holder that does not answer, and moves the clock of the deadlin
 
 import asyncio
 import contextlib
+import itertools
 import math
 import socket
+from functools import partial
 from unittest import mock
 
 import pytest
@@ -82,13 +84,27 @@ def test_a_call_of_a_closed_store_is_given_up_and_takes_a_reply_within_its_grace
     holder.answer(1, other)
 
 
+def test_timers_do_not_multiply_when_each_search_is_slow(holder):
+    """With thousands of calls, a search outlasts the pause before the next one."""
+    timers = []
+    holder.channel._loop = loop = mock.Mock(wraps=holder.loop)
+    loop.time = itertools.count().__next__
+    loop.call_at = lambda when, *callback: timers.append(partial(*callback))
+    call = holder.take_call(math.inf, is_closed := mock.Mock(return_value=False))
+    for _ in range(5):
+        for _ in range(len(timers)):
+            timers.pop(0)()
+    holder.answer(1, call)
+    assert (is_closed.call_count, len(timers)) == (5, 2)
+
+
 def test_a_call_ends_although_ctrl_c_has_struck_the_timer(holder, monkeypatch):
     check, interruptions = holder.channel._check, []
 
-    def interrupted_check(due):
-        if due == holder.channel._check_due and interruptions:
+    def interrupted_check(search):
+        if search == holder.channel._next_search and interruptions:
             raise interruptions.pop()
-        check(due)
+        check(search)
 
     monkeypatch.setattr(holder.channel, "_check", interrupted_check)
     call = holder.take_call(0.1)
