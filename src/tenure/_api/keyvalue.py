@@ -69,6 +69,7 @@ class KeyValue(
 
     transactions: Transactions
     _find_aio: Callable[[], AsyncKeyValue | None] | None = None
+    _kept_json: JsonValues | None = None  # only a shared store sets it
 
     def __init__(self, coordinator: Groups | Backend | BackendSource, machine: KeyValueMachine | None) -> None:
         self._groups = groups = groups_of(coordinator, machine)
@@ -117,7 +118,7 @@ class KeyValue(
     @property
     def json(self) -> JsonValues:
         """The same keys with JSON values: `store.json["limits"] = {"daily": 100}`."""
-        return JsonValues(self)
+        return JsonValues(self) if (kept := self._kept_json) is None else kept
 
     @property
     def aio(self) -> AsyncKeyValue:

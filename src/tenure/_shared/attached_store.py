@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from tenure._api.json_values import JsonValues
 from tenure.store import Store
 
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
-    from tenure._api.json_values import JsonValues
     from tenure._api.keyvalue import AsyncKeyValue
 
 __all__ = ["AttachedStore"]
@@ -21,23 +21,12 @@ __all__ = ["AttachedStore"]
 class AttachedStore(Store):
     """The kept objects reach the member through the store's backend, so they follow a fork and a takeover."""
 
-    _aio: AsyncKeyValue | None = None
-    _json: JsonValues | None = None
+    _kept_aio: AsyncKeyValue | None = None  # `aio` returns the same object for as long as that lives
 
     def _own(self, backend: Backend) -> None:
         super()._own(backend)
-        self._aio, self._json = super().aio, super().json
-
-    @property
-    def aio(self) -> AsyncKeyValue:
-        """The same calls for asyncio: `await store.aio.get(key)`."""
-        return super().aio if (kept := self._aio) is None else kept
-
-    @property
-    def json(self) -> JsonValues:
-        """The same keys with JSON values: `store.json["limits"] = {"daily": 100}`."""
-        return super().json if (kept := self._json) is None else kept
+        self._kept_aio, self._kept_json = self.aio, JsonValues(self)
 
     def _end_companions(self) -> None:
-        self._aio = self._json = None  # so that a closed store and its descriptors need no garbage collection
+        self._kept_aio = self._kept_json = None  # so that a closed store and its descriptors need no garbage collection
         super()._end_companions()

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import weakref
+from unittest import mock
 
 import pytest
 from tests.harness.waiting import HANG_S
@@ -24,6 +25,12 @@ def test_they_follow_a_takeover_and_a_close(holder, store):
     for read in (json.get, store.json.get, lambda key: asyncio.run(store.aio.get(key))):
         with pytest.raises(Closed):
             read("plan")
+
+
+@pytest.mark.parametrize("name", ["aio", "json"])
+def test_a_patch_of_the_public_class_replaces_them(holder, store, name):
+    with mock.patch(f"tenure.Store.{name}") as replacement:
+        assert getattr(store, name) is replacement
 
 
 def test_they_follow_a_fork(holder, store):
