@@ -27,8 +27,9 @@ def check_that_its_loop_is_freed(request):
     loop = asyncio.new_event_loop()
     loop.run_until_complete(request())
     find_loop = weakref.ref(loop)
-    del loop
-    wait_until(lambda: collect_garbage() or find_loop() is None, "the loop is freed")
+    with loop._ssock:  # asyncio's finalizer fails if a garbage collection happens to close this socket first
+        del loop
+        wait_until(lambda: collect_garbage() or find_loop() is None, "the loop is freed")
 
 
 def test_reads_and_writes(store):
