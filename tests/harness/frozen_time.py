@@ -14,4 +14,5 @@ def frozen_time():
     imported, that would take long and trigger their lazy imports.
     """
     others = {name.partition(".")[0] for name in sys.modules.copy()} - {*sys.stdlib_module_names, "tenure", "tests"}
+    others -= {"_pytest", "pluggy"}  # a call gets the real time if one of its nearest five callers is ignored
     return freeze_time("2024-03-01", ignore=[*others, "tests.harness.waiting"])
