@@ -129,6 +129,20 @@ def test_a_pipeline_that_began_before_the_stop_is_finished(with_grace, connect, 
     assert operator.call("GET", "n") == b"%d" % (WINDOW + 50)
 
 
+def test_a_long_pipeline_may_pause_between_its_parts(with_grace, connect):
+    members = with_grace(ENDLESS_S)
+    wire, operator = connect(members.follower()), connect(members.leader())
+    part = f"SET k {'v' * 6000}; INCR n"
+    wire.pipeline(part)
+    assert wire.until(1) == [OK]
+    with stopping_during(members, {}):
+        members.network.heal()
+        wire.pipeline(part)
+        wait_until(lambda: operator.call("GET", "n") == b"2")
+        wire.pipeline(f"{part}; QUIT")
+        assert rest_of(wire) == [OK, 2, OK, 3, OK]
+
+
 def test_the_next_pipeline_does_not_begin(with_grace, connect):
     members = with_grace(ENDLESS_S)
     wire, slow = connect(members.follower()), connect(members.follower())

@@ -418,6 +418,7 @@ cdef void front_end(void* self) noexcept nogil:
     ops_end(f)
     if f.inbox != NULL:
         threads_end(f)
+    review_pipelines(f.sides[0])
     side_flush(f.sides[0])                                # best effort: a slow client does not get its last replies
 
 

@@ -4,7 +4,9 @@ A stopping member closes a connection at its next command on data. In the middle
 the whole pipeline again, and ioredis fails a transaction of which it has some replies. So a stop has two phases.
 
 1. For `stop_grace_ns`, a client that was in a pipeline when the stop began goes on, except with a blocking command. The
-   protocol does not mark the end of a pipeline, so it ends when all requests are answered and no other has arrived.
+   protocol does not mark the end of a pipeline, so it ends when all requests are answered and no other has arrived. A long
+   pipeline arrives in parts, so after a large read the member waits a moment for more. Meanwhile it holds the last replies
+   back, which keeps the client from beginning another pipeline.
 2. Afterwards such a client only completes an open transaction, and only from the input that had arrived by then.
 
 `Client.grace_bytes` has no limit in the first phase, and counts that input in the second. `may_begin_at_stop` applies the
@@ -28,7 +30,7 @@ cdef enum:
 
 cdef bint is_in_pipeline(ClientSide* s, Client* c) noexcept nogil:
     """Whether the client has sent more than one request without waiting, or the member is in the middle of its input."""
-    if c.ops > 1 or c.input_head < c.input.size:
+    if c.ops > 1 or c.input_head < c.input.size or awaits_next_part(s, c):
         return True
     return (c.ops != 0 or c.transaction.open or c.readable or unsent(c) != 0) and has_more_input(s, c)
 
@@ -64,12 +66,22 @@ cdef void end_grace(ClientSide* s) noexcept nogil:
             mark_ready(s, c)
 
 
+cdef void review_pipelines(ClientSide* s) noexcept nogil:
+    """Has `flush_client` look at each pipeline, since no event marks the end of the wait for its next part."""
+    cdef size_t i
+    for i in range(s.clients.size):
+        if s.clients.data[i] != NULL and s.clients.data[i].grace_bytes != 0:
+            mark_dirty(s, s.clients.data[i])
+
+
 cdef inline void side_follow_stop(ClientSide* s) noexcept nogil:
     """Enters the phase that is due. The first must begin before the side handles events that came after the stop."""
     if s.stop_phase == STOP_NONE and is_front_stopping(s.front):
         begin_grace(s)
-    if s.stop_phase == STOP_FINISHES_PIPELINES and s.grace_until_ns <= s.pass_ns:
-        end_grace(s)
+    if s.stop_phase == STOP_FINISHES_PIPELINES:
+        review_pipelines(s)
+        if s.grace_until_ns <= s.pass_ns:
+            end_grace(s)
 
 
 cdef bint awaits_write(const Client* c) noexcept nogil:
