@@ -87,6 +87,7 @@ nav:
       - backup.md
       - migration.md
       - upgrades.md
+      - upgrades/older-releases.md
   - Look up:
       - Python reference:
           - Overview: reference.md

@@ -75,7 +75,7 @@ ELSEWHERE = {  # pages whose examples need more than Python and a shell, and the
 }
 DATABASE = "postgresql://app@db/shop"  # stands for a new one
 FILE_NAME = re.compile(r"# (\S+\.(?:toml|py))\n")
-# This one rests on batches, so it needs the line that `docs/upgrades.md` names for them.
+# This one rests on batches, so it needs the line that `docs/upgrades/older-releases.md` names for them.
 WITHOUT_BATCHES = re.compile(r"(class Hasty\(Queue\):\n.*\n\n)(?=    def apply)")
 # A member knows a new user once it has applied the change. A reader types slowly enough; the test reads there first.
 AS_NEW_USER = re.compile(r"^(redis-cli .*) --user reports --pass \S+( GET \S+)$", re.MULTILINE)

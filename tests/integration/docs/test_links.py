@@ -49,9 +49,12 @@ def test_sections_that_messages_name_exist() -> None:
         assert heading.lower().replace(" ", "-") in anchors(ROOT / page), f"{page} has no section {heading}"
 
 
-@pytest.mark.parametrize(("name", "heading"), [("CHANGELOG.md", "## "), ("docs/upgrades.md", "#+ From ")])
-def test_releases_are_listed_by_number_and_commit_with_the_newest_first(name: str, heading: str) -> None:
-    text = (ROOT / name).read_text(encoding="utf-8")
+@pytest.mark.parametrize(
+    ("names", "heading"),
+    [(["CHANGELOG.md"], "## "), (["docs/upgrades.md", "docs/upgrades/older-releases.md"], "## From ")],
+)
+def test_releases_are_listed_by_number_and_commit_with_the_newest_first(names: list[str], heading: str) -> None:
+    text = "".join((ROOT / name).read_text(encoding="utf-8") for name in names)
     assert re.findall(rf"^{heading}\d\S+ \((\w+)\)$", text, re.MULTILINE) == releases()[::-1]
     assert re.findall(rf"(?<![(g-])(?:{'|'.join(releases())})", text) == [], "a commit lacks its number"
 

@@ -1,4 +1,4 @@
-"""Programs written for earlier releases. Where one cannot work as before, `docs/upgrades.md` has a line for it."""
+"""Programs written for earlier releases. Where one cannot work as before, the upgrade pages have a line for it."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ RESTORING = (
 
 
 def test_the_upgrade_page_names_each_line():
-    page = Path(__file__).parents[3] / "docs" / "upgrades.md"
+    page = Path(__file__).parents[3] / "docs" / "upgrades" / "older-releases.md"
     text = page.read_text()
     assert [line for line in RESTORING if f"`{line}`" not in text] == []
 
