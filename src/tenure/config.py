@@ -130,94 +130,103 @@ def check_listen_address(
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """The settings of one member. A setting in seconds also takes a `timedelta`, and keeps it as a number.
+    """The settings of one member. Settings in seconds also accept a `timedelta`, which is converted to a number.
 
     Attributes:
         tick_s: The resolution of the member's timers, in seconds. Values: 0.001 to 1.
         heartbeat_s: How often a leader sends heartbeats. Values: a multiple of `tick_s`.
-        election_timeout_s: A follower stands for election when it has not heard from a leader for this long. The
-            voters take turns, a tenth of this time apart. Values: a multiple of `tick_s`, longer than `heartbeat_s`.
-        promise_s: After a member has answered its leader, it votes for no other member for this long. Leases rest on
-            that promise. None: one tick less than `election_timeout_s`, at most 10. Values: up to 10, shorter than
-            `election_timeout_s`.
-        clock_rate_bound: How far the rate of any member's clock may be off. Linux corrects clocks by slowing or
-            speeding them up by at most a tenth, so a smaller bound is safe only if your machines stay within it. In a
-            file, write "1/8". Values: a `Fraction` from 0 to below 1, denominator at most 1000.
-        reads: "lease" answers reads from the leader's memory while it holds a lease, and asks a quorum otherwise.
-            "everywhere" lets this member answer from its memory as a follower, too; writes then wait for it.
-            "read_index" always asks a quorum; choose it if clocks may exceed `clock_rate_bound`. Values: "lease",
-            "everywhere" or "read_index".
-        max_message_bytes: The largest message between members; only a single command may be larger. It is also the
-            largest command for a state machine in Python. Values: at least 1.
-        max_unit_bytes: The largest value in the key-value store, and the most that one command, script or transaction
-            may change. It is also limited to `max_frame_bytes` minus 64 KiB. Keys may take another 60 KiB. Values: at
-            least 1.
-        max_inflight_messages: How many messages with log entries may be on their way to one follower. Values: 1 to
+        election_timeout_s: A follower starts an election when it has not heard from a leader for this long. The voters'
+            attempts are staggered by a tenth of this time. Values: a multiple of `tick_s`, longer than `heartbeat_s`.
+        promise_s: Each time a member answers its leader, it promises not to vote for another member for this long.
+            Leases depend on this promise. None means one tick less than `election_timeout_s`, up to 10 seconds. Values:
+            up to 10, shorter than `election_timeout_s`.
+        clock_rate_bound: The largest fraction by which any member's clock may run fast or slow. Linux corrects a clock
+            by changing its speed by up to a tenth, so choose a smaller bound only if you know that your machines stay
+            within it. In a settings file, write the fraction as a string, such as "1/8". Values: a `Fraction` from 0 to
+            below 1, denominator at most 1000.
+        reads: How this member answers reads. With "lease", the leader answers from memory while it holds a lease, and
+            asks a quorum otherwise. With "everywhere", the member also answers from memory while it is a follower, and
+            in return writes have to wait for it. With "read_index", every read asks a quorum; choose this if clocks may
+            drift by more than `clock_rate_bound`. Values: "lease", "everywhere" or "read_index".
+        max_message_bytes: The maximum size of a message between members, unless the message holds just one larger
+            command. For a state machine written in Python, this is also the maximum size of a command. Values: at least
+            1.
+        max_unit_bytes: The maximum size of a value in the key-value store, and the most data that one command, script
+            or transaction may change. The effective limit is never more than `max_frame_bytes` minus 64 KiB. Keys may
+            take an additional 60 KiB. Values: at least 1.
+        max_inflight_messages: How many messages with log entries may be in flight to one follower. Values: 1 to
             2147483647.
-        max_inflight_bytes: How many bytes of log entries may be on their way to one follower. Values: at least 1.
-        max_uncommitted_bytes: Above this size of uncommitted log entries, writes are refused with `Overloaded`. Values:
-            at least `max_message_bytes`.
-        max_pending_reads: Above this number of waiting quorum reads, a leader refuses further ones with `Overloaded`.
+        max_inflight_bytes: How many bytes of log entries may be in flight to one follower. Values: at least 1.
+        max_uncommitted_bytes: When uncommitted log entries exceed this size, writes are refused with `Overloaded`.
+            Values: at least `max_message_bytes`.
+        max_pending_reads: How many reads may wait for a quorum at once. The leader refuses any more with `Overloaded`.
             Values: 1 to 2147483647.
-        max_frame_bytes: The largest frame that a member accepts from a peer. If `max_queued_bytes` is between 16 and 40
-            MiB, this defaults to the same value. Values: at least twice `max_message_bytes`, and below 4 GiB.
-        max_queued_bytes: How many bytes may be queued for one slow peer. Above this size, messages to it are dropped
-            and sent again later. Values: at least `max_frame_bytes`.
-        segment_bytes: The size of one file of the log. Values: at least twice `max_message_bytes`.
-        snapshot_every: A member takes a snapshot after this many log entries, or after 64 MiB of them, and then removes
-            the old part of the log. Writes that arrive together can share an entry. 0: no snapshots. The log of a state
-            machine without snapshots is never compacted. If it is not given, a replicated class with a large state
-            takes fewer snapshots. Values: at least 0.
-        max_snapshot_hold_bytes: How much of the log a leader keeps in memory for a member that is loading a snapshot;
-            each command counts 256 bytes extra. Above this size the member starts again with the latest snapshot.
-            Values: at least 1.
-        max_memory_bytes: The memory that the items of the key-value store may take. At this limit, keys are evicted
-            where the next two settings allow it. If there are none, writes that could make the store larger are refused
-            with `StoreFull`; reads and deletions still work. None: 64 GiB, the most that a group can hold, even if the
-            machine has less. Values: at least 1.
-        eviction_policy: Which keys are evicted first, as Redis's `maxmemory-policy` says it. It applies to
-            `evictable_databases`, or to all databases if that is empty. Values: "noeviction", "allkeys-lru",
-            "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random" or "volatile-ttl".
-        evictable_databases: The Redis databases that hold a cache. No key of another one is evicted. With
-            "noeviction", these databases follow "allkeys-lru", except for database 0, which has the keys of the Python
-            API. Values: a list of numbers from 0 to 15.
-        max_stream_bytes: The memory that the records of all DynamoDB streams may take together. Above it, the oldest
-            records are dropped before they are a day old. None: 256 MiB, or a quarter of `max_memory_bytes` if that is
-            less. Use the same value on all members. Values: at least 1.
-        fsync: "always" syncs every write to disk before it is acknowledged. "never" is for tests: a power cut then
-            loses acknowledged writes. Values: "always" or "never".
-        stall_limit_s: A leader whose disk takes longer than this for a write gives up leadership. None:
-            `election_timeout_s`. Values: above 0.
-        apply_limit_s: A state machine in Python counts as hung once one call of its `apply` has run for this long. Its
-            member is then unhealthy, and gives up leadership if another voter can take over. Values: above 0.
-        skip_failing_up_to: The way out for a group that stops with `StateDiverged` at every start. A command up to this
-            index is dropped if the state machine raises for it, even if it was acknowledged. Values: at least 0.
-        call_timeout_s: The default timeout of calls, except for waiting for a lock. Values: above 0.
-        shutdown_timeout_s: How long a graceful stop may take. Values: above 0.
-        busy_poll_s: How long a member polls for answers of its peers and its disk before it sleeps. 0.00002 makes
-            quorum reads about a quarter faster if the members have their cores to themselves. If other programs compute
-            on the same cores, it makes writes several times slower. None: no polling. Values: up to 0.001.
-        upgrade_trial_s: After the last member was upgraded, every member can return to the former version for this
-            long. Only then does the log use features that the former version does not know. Values: above 0.
-        replace_lost_members: If true, the leader replaces a voter that lost its disk automatically, at most four times
-            a day. If false, an operator does it with `tenure members replace`. Values: true or false.
-        secret_file: The file with the secret that all members share, made by `tenure secret`. Members use it to
-            recognise each other and to encrypt their connections. With several lines, the member presents the first
-            secret and accepts all. Values: a path.
-        secret: The secret itself, in place of `secret_file`, for platforms that provide secrets as variables. It has
-            the text that the file would have. Values: text, without `secret_file`.
-        certificate_file: The file with this member's certificate, followed by any intermediate certificates. Redis
-            clients, DynamoDB clients and the admin endpoint are then served by TLS. Without `secret_file`, members use
-            it among themselves, too. Values: a path, together with `key_file`.
-        key_file: The file with the certificate's private key, without a password. Values: a path, together with
-            `certificate_file`.
-        authority_file: The file with the authority that signs members' certificates. It must sign no other
-            certificates, since without `secret_file` everyone with such a certificate is a member. Values: a path.
-        tells_address: If true, a member tells its peers its address, so that they find it after it has moved. Set it to
-            false if each peer needs a different address for this member, as with port forwarding. Values: true or
+        max_frame_bytes: The largest network frame that a member accepts from a peer. If you set `max_queued_bytes` to
+            between 16 and 40 MiB, that value becomes the default for this setting. Values: at least twice
+            `max_message_bytes`, and below 4 GiB.
+        max_queued_bytes: How many bytes may be queued for one slow peer. When the queue is full, messages to that peer
+            are dropped and sent again later. Values: at least `max_frame_bytes`.
+        segment_bytes: The size of each log file. Values: at least twice `max_message_bytes`.
+        snapshot_every: A member takes a snapshot after this many log entries or 64 MiB of log, and then removes the old
+            part of the log. Writes that arrive together can share an entry. 0 turns snapshots off. Without snapshots, a
+            state machine's log is never compacted. If you leave this unset, a replicated class with a large state takes
+            snapshots less often. Values: at least 0.
+        max_snapshot_hold_bytes: How much of the log a leader keeps in memory for a member that is still loading a
+            snapshot. Each command counts as its size plus 256 bytes. If the limit is exceeded, that member starts over
+            with the latest snapshot. Values: at least 1.
+        max_memory_bytes: How much memory the data in the key-value store may use. At this limit, keys are evicted if
+            `eviction_policy` and `evictable_databases` allow it. If no key can be evicted, writes that could make the
+            store larger are refused with `StoreFull`, while reads and deletions still work. None means 64 GiB, the most
+            that a group can hold, even if the machine has less memory. Values: at least 1.
+        eviction_policy: Which keys are evicted first, like `maxmemory-policy` in Redis. The policy applies to the
+            databases in `evictable_databases`, or to all databases if that list is empty. Values: "noeviction",
+            "allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random" or
+            "volatile-ttl".
+        evictable_databases: The Redis databases that hold a cache. If you list any, keys in other databases are never
+            evicted. If `eviction_policy` is "noeviction", the listed databases use "allkeys-lru" instead. That fallback
+            does not apply to database 0, which holds the Python API's keys. Values: a list of numbers from 0 to 15.
+        max_stream_bytes: How much memory the records of all DynamoDB streams may use together. Above this limit, the
+            oldest records are dropped even if they are less than a day old. None means 256 MiB or a quarter of
+            `max_memory_bytes`, whichever is less. Use the same value on all members. Values: at least 1.
+        fsync: With "always", every write is synced to disk before it is acknowledged. Use "never" only for tests,
+            because a power cut then loses acknowledged writes. Values: "always" or "never".
+        stall_limit_s: A leader gives up leadership if a write to its disk takes longer than this. None means the same
+            as `election_timeout_s`. Values: above 0.
+        apply_limit_s: A state machine written in Python is considered hung once a call to its `apply` has run for this
+            long. The member then reports itself as unhealthy, and gives up leadership if another voter can take over.
+            Values: above 0.
+        skip_failing_up_to: Use this to rescue a group that stops with `StateDiverged` every time it starts. Up to this
+            log index, any command that raises an exception in the state machine is skipped, even if it was
+            acknowledged. Values: at least 0.
+        call_timeout_s: The default timeout for calls. It does not apply to waiting for a lock. Values: above 0.
+        shutdown_timeout_s: How long a graceful shutdown may take. Values: above 0.
+        busy_poll_s: How long a member polls for responses from its peers and its disk before it sleeps. A value of
+            0.00002 makes quorum reads about a quarter faster if the members have dedicated cores. If other programs
+            keep the same cores busy, it makes writes several times slower. None turns polling off. Values: up to 0.001.
+        upgrade_trial_s: How long you can still downgrade members after the last member was upgraded. Until this period
+            ends, the log uses only features that the previous version understands. Values: above 0.
+        replace_lost_members: If true, the leader automatically replaces a voter that has lost its disk, at most four
+            times a day. If false, you must run `tenure members replace` yourself. Values: true or false.
+        secret_file: The file that contains the members' shared secret, created by `tenure secret`. Members use the
+            secret to authenticate each other and to encrypt their connections. If the file lists several secrets, one
+            per line, the member identifies itself with the first and accepts any of them from others. Values: a path.
+        secret: The text that `secret_file` would contain. Use this instead of a file on platforms that provide secrets
+            as environment variables. Values: text, without `secret_file`.
+        certificate_file: The file that contains this member's certificate, followed by any intermediate certificates.
+            Setting it turns on TLS for Redis clients, DynamoDB clients and the admin endpoint. If there is no
+            `secret_file`, members also use the certificate to connect to each other. Values: a path, together with
+            `key_file`.
+        key_file: The file that contains the certificate's private key, which must not be protected by a password.
+            Values: a path, together with `certificate_file`.
+        authority_file: The certificate file of the authority that signs members' certificates. This authority must not
+            sign any others, because without `secret_file`, anyone with a certificate from it is accepted as a member.
+            Values: a path.
+        tells_address: If true, a member announces its address to its peers, so that they can find it after it has
+            moved. Set this to false if each peer needs a different address for this member, as with port forwarding.
+            Values: true or false.
+        insecure: If true, the member does not require credentials, even on addresses that other machines can reach.
+            Anyone who can connect can then read and write everything, so use this only for tests. Values: true or
             false.
-        insecure: If true, the member listens on addresses that other machines can reach even where credentials are
-            missing. Anyone who reaches it can then read and write everything. For tests only. Values: true or false.
 
     Raises:
         InvalidArgument: a setting has no valid value; the message and `details["field"]` name the setting.

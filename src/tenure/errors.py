@@ -36,16 +36,17 @@ def _rebuild(kind: type[TenureError], message: str, details: dict[str, Any]) -> 
 class Refused(TenureError):
     """The call was not carried out and never will be.
 
-    Repeating the call cannot do the work twice. Read the message for the reason.
+    Read the message for the reason. Retrying is safe, because the work cannot be done twice.
     """
 
     code = "refused"
 
 
 class NotLeader(Refused):
-    """Only the leader can do this, and this member does not lead.
+    """Only the leader can handle this call, and this member is not the leader.
 
-    Ask the member `leader` at `address`. Both are None while no leader is known; then wait and ask again.
+    Send the call to the leader, whose id and address are in `leader` and `address`. If both are None, no leader is
+    known yet, so wait and retry.
     """
 
     code = "not_leader"
@@ -78,9 +79,9 @@ class ClockUnavailable(LeaseUnavailable):
 
 
 class Overloaded(Refused):
-    """A queue or a limit is full.
+    """A queue is full, or a limit has been reached.
 
-    Wait a little and repeat the call. `limit` names what is full.
+    Wait briefly and retry. The `limit` attribute names the queue or limit.
     """
 
     code = "overloaded"
@@ -94,7 +95,8 @@ class Overloaded(Refused):
 class StoreFull(Refused):
     """The store has reached `max_memory_bytes`, and the write would make it larger.
 
-    Delete keys, or raise the limit with `CONFIG SET maxmemory` or a restart. Reads and deletions still work.
+    Delete keys, or raise the limit, either with `CONFIG SET maxmemory` or by restarting with a new setting. Reads and
+    deletions still work.
     """
 
     code = "store_full"
@@ -116,7 +118,7 @@ class Conflict(Refused):
 
 
 class Compacted(Refused):
-    """The changes after this version have been discarded.
+    """The changes since the requested version are no longer available.
 
     Read the current state with a snapshot, and watch from the version of that snapshot.
     """
@@ -125,9 +127,10 @@ class Compacted(Refused):
 
 
 class SpansGroups(Refused):
-    """A transaction or a call names keys of several groups. Nothing was changed.
+    """A transaction or a call uses keys from more than one group. Nothing was changed.
 
-    Give keys that are changed together the same `{tag}`. `groups` is the number of groups.
+    Put the same `{tag}` in keys that you change together, so that they belong to one group. `groups` is the number of
+    groups.
     """
 
     code = "spans_groups"
@@ -138,9 +141,9 @@ class SpansGroups(Refused):
 
 
 class ProposalRefused(Refused):
-    """The group accepts no write at this moment: leadership or membership is changing.
+    """The group cannot accept writes right now, because its leadership or membership is changing.
 
-    Repeat the call; the change usually ends within an election timeout.
+    Retry the call. The change usually finishes within an election timeout.
     """
 
     code = "proposal_refused"
@@ -150,16 +153,17 @@ class ProposalRefused(Refused):
 class InvalidArgument(Refused, ValueError):
     """The call can never succeed with these arguments.
 
-    Correct the argument that the message names; `details["field"]` has its name where there is one.
+    Correct the argument that the message names. Where available, its name is also in `details["field"]`.
     """
 
     code = "invalid_argument"
 
 
 class TooLarge(InvalidArgument):
-    """A value is larger than its limit.
+    """A value exceeds a size limit.
 
-    Split the value, or raise the limit on all members. Compare `size_bytes` with `limit_bytes`.
+    Split the value, or raise the limit on all members. `size_bytes` is the value's size, and `limit_bytes` is the
+    limit.
     """
 
     code = "too_large"
@@ -187,7 +191,7 @@ class CommandFailed(Refused):
 class CommandUnavailable(Refused):
     """Some members run a version of the replicated class that lacks this command. Nothing was submitted.
 
-    Finish the upgrade of `members`, or remove those that are gone for good. Then repeat the call.
+    Upgrade the members listed in `members`, or remove any that are permanently lost. Then retry the call.
     """
 
     code = "command_unavailable"
@@ -201,7 +205,7 @@ class CommandUnavailable(Refused):
 class CredentialsError(InvalidArgument):
     """A secret, certificate, key or token cannot be used.
 
-    Correct the file `path` as the message says.
+    Correct the problem that the message describes. `path` names the file.
     """
 
     code = "credentials"
@@ -212,7 +216,7 @@ class CredentialsError(InvalidArgument):
 
 
 class TlsUnavailable(Refused):
-    """Python's OpenSSL library cannot be reached, so connections cannot be encrypted.
+    """Python's OpenSSL library cannot be loaded, so connections cannot be encrypted.
 
     Install the package that the message names.
     """
@@ -221,9 +225,9 @@ class TlsUnavailable(Refused):
 
 
 class ChangeInProgress(Refused):
-    """Another change of membership is not finished.
+    """Another membership change is still in progress.
 
-    Wait until it is applied, then repeat the call.
+    Wait until that change has been applied, then retry.
     """
 
     code = "change_in_progress"
@@ -231,9 +235,9 @@ class ChangeInProgress(Refused):
 
 
 class WouldLoseQuorum(Refused):
-    """The change would leave the group without a majority of voters that can be reached.
+    """After this change, too few voters would be reachable to form a majority.
 
-    Start the missing members first, or remove a member that is gone for good.
+    Start the missing members first, or remove a member that is permanently lost.
     """
 
     code = "would_lose_quorum"
@@ -242,7 +246,7 @@ class WouldLoseQuorum(Refused):
 class UnknownMember(InvalidArgument):
     """The group has no member with this id.
 
-    List the members with `tenure members list`. `id` is the id that was asked for.
+    Look up the members' ids with `tenure members list`. `id` is the id that you passed.
     """
 
     code = "unknown_member"
@@ -255,7 +259,7 @@ class UnknownMember(InvalidArgument):
 class AlreadyMember(InvalidArgument):
     """The id belongs to a member, or belonged to one that was removed.
 
-    Choose an id that was never used. `id` is the id that was asked for.
+    Choose an id that has never been used. `id` is the id that you passed.
     """
 
     code = "already_member"
@@ -266,10 +270,10 @@ class AlreadyMember(InvalidArgument):
 
 
 class OtherGroup(Refused):
-    """The host to be added has data of its own group. Nothing was changed.
+    """The host that you are adding has data from another group, which it would lose by joining. Nothing was changed.
 
-    Start that host with an empty directory, and with all members in its settings or `--join`. If it joined as it is,
-    it would lose its data. `id` and `address` name the host.
+    Start that host with an empty directory, and either list all members in its settings or pass `--join`. `id` and
+    `address` identify the host.
     """
 
     code = "other_group"
@@ -283,7 +287,7 @@ class OtherGroup(Refused):
 class NotALearner(InvalidArgument):
     """Only a learner can be promoted, and this member is a voter.
 
-    Nothing needs to be done: the member `id` votes already.
+    You do not need to do anything, because the member already votes. `id` identifies the member.
     """
 
     code = "not_a_learner"
@@ -296,7 +300,8 @@ class NotALearner(InvalidArgument):
 class LearnerBehind(Refused):
     """The learner has not caught up with the leader, or cannot be reached.
 
-    Wait and promote it again. If the message names an address, check that first. `id` is the learner.
+    Wait, and try to promote the learner again. If the message names an address, check that address first. `id`
+    identifies the learner.
     """
 
     code = "learner_behind"
@@ -308,9 +313,9 @@ class LearnerBehind(Refused):
 
 
 class Timeout(Refused, TimeoutError):
-    """The time limit passed, and the call had no effect.
+    """The call timed out and had no effect.
 
-    Repeat the call, or allow more time. If a write may have had an effect, you get `OutcomeUnknown` instead.
+    Retry the call, or allow more time. A write that may have taken effect raises `OutcomeUnknown` instead.
     """
 
     code = "timeout"
@@ -318,16 +323,16 @@ class Timeout(Refused, TimeoutError):
 
 
 class LockHeld(Timeout):
-    """Another client still had the lock when the time to wait for it was over. An outage raises a plain `Timeout`.
+    """The wait for a lock timed out because another client still held it. An outage raises a plain `Timeout`.
 
-    Try again later, or wait longer. `lock.owner()` tells who has it.
+    Try again later, or wait longer. `lock.owner()` tells you who holds the lock.
     """
 
 
 class OutcomeUnknown(TenureError):
     """The call was submitted, but no answer came. It may take effect now, later or never.
 
-    Read the state before you repeat the call, unless the call may safely happen twice.
+    Unless the call is safe to run twice, read the data to see whether it took effect before you retry.
     """
 
     code = "outcome_unknown"
@@ -347,7 +352,7 @@ class Closed(Refused):
 
 
 class ForkedProcess(Refused):
-    """This process was forked from the one that runs the member, and cannot use it.
+    """This process was forked from the process that runs the member, and cannot use that member.
 
     Open the member after the fork, or with `shared=True`.
     """
@@ -358,8 +363,8 @@ class ForkedProcess(Refused):
 class MemberFailed(Refused):
     """The member has stopped.
 
-    Remove the cause, which `cause` names by its error's code. After a full disk, an I/O error, or a lack of memory or
-    descriptors, `tenure.open` then opens the member again by itself. Otherwise, restart the process.
+    Fix the underlying error, whose code is in `cause`. If it was a full disk, an I/O error, or a lack of memory or file
+    descriptors, a store from `tenure.open` reopens the member automatically. Otherwise, restart the process.
     """
 
     code = "member_failed"
@@ -370,21 +375,23 @@ class MemberFailed(Refused):
 
 
 class BegunAnew(MemberFailed):
-    """This member lost its directory and founded a new group, although its old group still exists.
+    """This member lost its directory and created a new group, although its old group still exists.
 
-    To rejoin the old group, start the member with an empty directory, and with all members in its settings or
-    `--join`. Writes since it lost its directory are in its current directory only, so keep a copy.
+    Keep a copy of the member's current directory, because writes made to the new group exist nowhere else. To rejoin
+    the old group, start the member with an empty directory, and either list all members in its settings or pass
+    `--join`.
     """
 
     code = "begun_anew"
 
 
 class StateDiverged(MemberFailed):
-    """The member stopped because its state differs from the leader's at the same index.
+    """The member stopped because its state differs from the leader's at the same log index.
 
-    Keep a copy of the directory for analysis, and replace the member. The cause is a state machine that is not
-    deterministic, or a fault in memory, disk or program. `index`, `own_hash` and `leader_hash` have the details. If the
-    whole group has stopped at a command that raises, start the former code, or see the setting `skip_failing_up_to`.
+    Keep a copy of the directory for analysis, and replace the member. The cause is a nondeterministic state machine,
+    faulty memory, a faulty disk or a bug. `index`, `own_hash` and `leader_hash` give the details. If the whole group
+    has stopped because a command raises an exception, go back to the previous version of your code, or see the setting
+    `skip_failing_up_to`.
     """
 
     code = "state_diverged"
@@ -418,7 +425,7 @@ class Unauthorized(Refused):
 class AddressUnavailable(Refused):
     """The member cannot listen on this address.
 
-    Stop the program that uses `address`, or choose another one. `errno` has the system's reason.
+    Stop the program that is using `address`, or choose another address. `errno` is the operating system's error code.
     """
 
     code = "address_unavailable"
@@ -431,10 +438,10 @@ class AddressUnavailable(Refused):
 
 
 class StorageError(TenureError):
-    """The directory, the log or the disk cannot be relied on.
+    """There is a problem with the data directory, the log or the disk.
 
-    Correct what the message names. `path` and `errno` say where and why, if known. If a running member has failed in
-    this way, see `MemberFailed`.
+    Fix the problem that the message describes. `path` and `errno` give the file and the operating system's error code,
+    if known. If this error stopped a running member, see `MemberFailed`.
     """
 
     code = "storage"
@@ -446,11 +453,11 @@ class StorageError(TenureError):
 
 
 class CorruptLog(StorageError):
-    """The log or a snapshot is damaged, or another state machine wrote it. Nothing was changed.
+    """The log or a snapshot is damaged, or was written by a different state machine. Nothing was changed.
 
-    After damage, check the disk. If the other members have a leader, start this one with an empty directory, and with
-    all members in its settings or `--join`. Otherwise keep the directory, and use `tenure recover`. `path` and `offset`
-    name the place.
+    If the file is damaged, check the disk. If the other members have a leader, start this member with an empty
+    directory, and either list all members in its settings or pass `--join`. If they have no leader, keep the directory
+    and use `tenure recover`. `path` and `offset` locate the damage.
     """
 
     code = "corrupt_log"
@@ -461,9 +468,10 @@ class CorruptLog(StorageError):
 
 
 class DirectoryLocked(StorageError):
-    """Another process uses this directory.
+    """Another process is using this directory.
 
-    Stop that process. If both use `tenure.open`, they can pass `shared=True` instead. `pid` is the process, if known.
+    Stop the other process, whose id is in `pid` if known. If both processes use `tenure.open`, they can share the
+    directory by passing `shared=True`.
     """
 
     code = "directory_locked"
@@ -477,7 +485,7 @@ class DirectoryLocked(StorageError):
 class ForeignCluster(StorageError):
     """The directory belongs to another cluster or another member.
 
-    Correct the directory, the cluster's name or the id. Compare `found` with `expected`.
+    Correct the directory, the cluster name or the member id in your settings. `found` and `expected` show the mismatch.
     """
 
     code = "foreign_cluster"
@@ -489,10 +497,10 @@ class ForeignCluster(StorageError):
 
 
 class NewerFormat(StorageError):
-    """A newer version of tenure wrote this directory, or this store in PostgreSQL.
+    """This directory, or this store in PostgreSQL, was written by a newer version of tenure.
 
-    Start the member with the newer version. This version reads formats up to `supported`; the directory has format
-    `found`.
+    Start the member with the newer version. `found` is the format of the data, and `supported` is the newest format
+    that this version can read.
     """
 
     code = "newer_format"
@@ -508,8 +516,8 @@ class NewerFormat(StorageError):
 class OlderFormat(StorageError):
     """An older version of tenure wrote this directory, and this version cannot read its format.
 
-    Convert the directory with `tenure upgrade`. This version reads formats from `supported` on; the directory has
-    format `found`.
+    Convert the directory with `tenure upgrade`. `found` is the directory's format, and `supported` is the oldest format
+    that this version can read.
     """
 
     code = "older_format"
@@ -525,7 +533,8 @@ class OlderFormat(StorageError):
 class DiskFull(StorageError):
     """The disk has no space left for the log. Acknowledged writes are safe.
 
-    Free some space. A store of `tenure.open` then goes on by itself. Start an engine or `tenure serve` again.
+    Free some disk space. A store from `tenure.open` then resumes automatically. If you use an engine directly or run
+    `tenure serve`, restart it.
     """
 
     code = "disk_full"
@@ -534,7 +543,7 @@ class DiskFull(StorageError):
 class ProtocolError(TenureError):
     """A peer or a client sent something that the protocol does not allow. The connection was closed.
 
-    Check what connects to this address, and which versions both sides have.
+    Check which program is connecting to this address, and which version each side runs.
     """
 
     code = "protocol"

@@ -35,7 +35,7 @@ UNFOLDED = 10_000  # columns
 EXIT_REFUSED = 1
 EXIT_UNKNOWN = 3
 TOKEN_VARIABLE = "TENURE_ADMIN_TOKEN"
-ANY_MEMBER = "Admin address of a member; of several, the first that answers is used."
+ANY_MEMBER = "Admin address of a member. If you give several, the first that answers is used."
 
 T = TypeVar("T")
 Decorated = TypeVar("Decorated", bound="Callable[..., Any]")
@@ -45,13 +45,13 @@ ca_option = click.option(
     "--ca",
     envvar="TENURE_CA",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="For admin addresses: use HTTPS, and trust the authority in this file. [default: $TENURE_CA]",
+    help="Use HTTPS for admin addresses, and trust the certificate authority in this file. [default: $TENURE_CA]",
 )
 
 token_option = click.option(
     "--token-file",
     type=click.Path(dir_okay=False, path_type=Path),
-    help=f"File with the token for operators. [default: ${TOKEN_VARIABLE}]",
+    help=f"File that contains the admin token. [default: ${TOKEN_VARIABLE}]",
 )
 
 
@@ -76,7 +76,7 @@ def admin_options(command: Decorated) -> Decorated:
             type=click.FloatRange(0.05, 60),
             default=10.0,
             show_default=True,
-            help="Retry a call that a member has temporarily refused for this many seconds.",
+            help="How many seconds to keep retrying a call that a member refuses temporarily.",
         ),
         token_option,
         ca_option,

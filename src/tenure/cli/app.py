@@ -34,7 +34,7 @@ COMMANDS = {
     "transfer-leader": ("tenure.cli.leadership:transfer_leader", "Hand leadership to another member."),
     "snapshot": ("tenure.cli.snapshot:snapshot", "Tell one member, or all, to take a snapshot now."),
     "upgrade": ("tenure.cli.upgrade:upgrade", "Convert the directories of members of the first version."),
-    "recover": ("tenure.cli.recover:recover", "Found a new cluster from the directory of one member."),
+    "recover": ("tenure.cli.recover:recover", "Create a new cluster from the directory of one member."),
     "backup": ("tenure.cli.backup:backup", "Save the data of a store to a file."),
     "restore": ("tenure.cli.backup:restore", "Fill a new directory or a store in PostgreSQL from a backup."),
     "postgresql": ("tenure.cli.postgresql:postgresql", "Prepare or upgrade a store in PostgreSQL."),

@@ -55,7 +55,7 @@ def backup(
     timeout: float,
     as_json: bool,
 ) -> None:
-    """Save all data of a store to FILE. It contains every write that was acknowledged before the command."""
+    """Save a store's data to FILE, including every write that was acknowledged before the command began."""
     from tenure.admin.backup import save_backup
 
     if url is None and not addresses and variable("url") is None:
@@ -123,11 +123,16 @@ class Target(Directory):
     help="All members of the new cluster; restore the same FILE for each. [default: this member alone]",
 )
 @click.option(
-    "--one-group", is_flag=True, help="Restore the backup of one of several groups as a whole store. Needs --cluster."
+    "--one-group", is_flag=True, help="Restore a single group's backup as a store of its own. Needs --cluster."
 )
-@click.option("--empty", is_flag=True, help="Found an empty store. FILE is then its settings file. Needs --after.")
 @click.option(
-    "--after", type=VERSION, metavar="VERSION", help="With --empty: the highest version of the store that it replaces."
+    "--empty", is_flag=True, help="Create an empty store. FILE is then its settings file, not a backup. Needs --after."
+)
+@click.option(
+    "--after",
+    type=VERSION,
+    metavar="VERSION",
+    help="With --empty: the highest data version in the store that you are replacing.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def restore(
@@ -142,10 +147,10 @@ def restore(
     after: int | None,
     as_json: bool,
 ) -> None:
-    """Create the DIRECTORY of a member of a new cluster from the backup in FILE.
+    """Restore the backup in FILE to DIRECTORY, for use by one member of a new cluster.
 
-    In place of DIRECTORY it takes the URL of a store in PostgreSQL that no instance has opened yet. With --empty,
-    DIRECTORY may be left to the settings.
+    Instead of DIRECTORY, you can give the URL of a store in PostgreSQL that no instance has opened yet. With --empty,
+    you can leave out DIRECTORY if the settings file names it.
     """
     from tenure.migration import backup as backups
 

@@ -39,9 +39,7 @@ FILE_COLUMNS = 140  # a file has no width: the whole table
 
 
 @click.command("bench")
-@click.option(
-    "--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Write the findings to FILE."
-)
+@click.option("--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Write the results to FILE.")
 @click.option(
     "--plot",
     "plot_directory",
@@ -51,7 +49,7 @@ FILE_COLUMNS = 140  # a file has no width: the whole table
 @click.option(
     "--directory",
     type=Directory(Path.is_dir, exists=True, path_type=Path),
-    help="Where the members keep their data, and so the disk to measure. [default: temporary files]",
+    help="Where the members keep their data. This selects the disk to measure. [default: temporary files]",
 )
 @click.option("--short", is_flag=True, help="Take only a few samples. The results are not reliable.")
 @click.option(
@@ -61,7 +59,11 @@ FILE_COLUMNS = 140  # a file has no width: the whole table
     help="Measure members that poll this long before they sleep: the setting `busy_poll_s`.",
 )
 @click.option("--goals", is_flag=True, help="Also show the developers' goals, which are set for an idle machine.")
-@click.option("--strict", is_flag=True, help="Show the goals, and end with exit code 1 if a result misses its floor.")
+@click.option(
+    "--strict",
+    is_flag=True,
+    help="Show the goals, and exit with code 1 if a result is worse than its acceptable limit.",
+)
 @click.option(
     "--leases",
     is_flag=True,
@@ -87,7 +89,7 @@ def bench(
     groups: bool,
     etcd: bool,
 ) -> None:
-    """Measure lease reads, quorum reads and durable writes on this machine, next to what limits them."""
+    """Measure lease reads, quorum reads and durable writes on this machine, and compare them with its limits."""
     try:
         from rich.console import Console
     except ModuleNotFoundError as error:

@@ -39,12 +39,13 @@ EXIT_INTERRUPTED = 130
     type=click.IntRange(1, 1 << 60),
     default=MAX_BYTES,
     show_default=True,
-    help="Give up on a key at this much memory.",
+    help="Give up on a key after using this many bytes of memory.",
 )
 def check_history(file: str, max_steps: int, max_bytes: int) -> None:
     """Check whether the history in FILE (JSON lines; - for standard input) is linearizable.
 
-    Exit code 0: linearizable. 1: violation, with its explanation. 2: bad input. 3: undecided at a limit.
+    The exit code is 0 if the history is linearizable, and 1 if it is not, in which case the violation is explained. It
+    is 2 for invalid input, and 3 if the check reached a limit before it could decide.
     """
     try:
         if file == "-":

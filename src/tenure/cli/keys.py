@@ -82,7 +82,7 @@ def set_(store: KeyValue, timeout: float, key: str, value: str, ex: float | None
 @click.argument("keys", metavar="KEY...", nargs=-1, required=True)
 @with_store
 def delete(store: KeyValue, timeout: float, keys: tuple[str, ...]) -> None:
-    """Delete each KEY, all at once, and print how many existed. The exit code is 1 if none did."""
+    """Delete all the given keys at once, and print how many existed. The exit code is 1 if none did."""
     deleted = store.delete(*map(os.fsencode, keys), timeout=timeout)
     click.echo(deleted)
     if not deleted:
@@ -117,7 +117,7 @@ def ttl(store: KeyValue, timeout: float, key: str) -> None:
 @json_lines
 @with_store
 def keys(store: KeyValue, timeout: float, prefix: str, as_json: bool) -> None:
-    """List the keys that begin with PREFIX, including those of Redis collections."""
+    """List the keys that begin with PREFIX, including keys that hold Redis collections."""
     scans = [scan(backend, os.fsencode(prefix), timeout) for backend in store._groups.backends]
     for key in scans[0] if len(scans) == 1 else sorted(set(chain(*scans))):  # a key may have a copy in the first group
         if as_json:
@@ -146,12 +146,12 @@ def sole_group(store: KeyValue) -> Backend:
 
 @click.command("watch")
 @click.argument("prefix", default="")
-@click.option("--count", type=click.IntRange(1), help="End after this many changes. [default: at Ctrl-C]")
+@click.option("--count", type=click.IntRange(1), help="Exit after this many changes. [default: at Ctrl-C]")
 @json_lines
 @with_store
 @of_one_group
 def watch(store: KeyValue, timeout: float, prefix: str, count: int | None, as_json: bool) -> None:
-    """Print each change of the keys that begin with PREFIX as it happens."""
+    """Watch the keys that begin with PREFIX, and print each change as it happens."""
     sole_group(store)
     changes = store.watch(os.fsencode(prefix))
     with contextlib.suppress(KeyboardInterrupt):
@@ -169,7 +169,7 @@ def watch(store: KeyValue, timeout: float, prefix: str, count: int | None, as_js
 @json_lines
 @with_store
 def locks(store: KeyValue, timeout: float, as_json: bool) -> None:
-    """List the locks, elected roles and permits of semaphores that are held, with their holders, tokens and TTLs."""
+    """List the currently held locks, elected roles and semaphore permits, with their holders, tokens and TTLs."""
     from tenure._api.locks.acquisitions import described, is_listed
 
     every = chain.from_iterable(held_locks(backend, timeout) for backend in store._groups.backends)
@@ -195,13 +195,15 @@ def locks(store: KeyValue, timeout: float, as_json: bool) -> None:
 @click.option(
     "--force",
     is_flag=True,
-    help="Free it at once. Only for a holder that is known to be dead: a live one would run beside the next holder.",
+    help="Release the lock immediately. Use this only if you know that the holder is dead, "
+    "because a live holder would keep running alongside the next one.",
 )
 @with_store
 def revoke(store: KeyValue, timeout: float, name: str, token: int, force: bool) -> None:
-    """Revoke the lock, role or permit NAME from the holder with TOKEN, as `tenure locks` lists them.
+    """Revoke the lock, role or permit NAME from the holder with TOKEN. `tenure locks` shows both values.
 
-    It passes on when its TTL ends. The holder's code may go on running. The exit code is 1 if there is no such holder.
+    Another client can acquire it once its TTL expires. Revoking does not stop the holder's code. The exit code is 1 if
+    there is no such holder.
     """
     from tenure._api.locks import revocation
     from tenure._api.locks.acquisitions import described, is_listed

@@ -32,9 +32,10 @@ def transfer_leader(
     timeout: float,
     as_json: bool,
 ) -> None:
-    """Hand leadership to member TARGET, or to the most suitable member. Writes wait for some milliseconds.
+    """Hand leadership to member TARGET, or to the most suitable member. Writes pause for a few milliseconds.
 
-    With several groups, TARGET gets them all. Without TARGET, the member at --admin hands over all that it leads.
+    With several groups, TARGET becomes the leader of every group. Without TARGET, the member at --admin hands over all
+    the groups that it leads.
     """
     if spread and target is not None:
         raise click.UsageError("Give either TARGET or --spread.")

@@ -34,7 +34,7 @@ def members() -> None:
 def list_members(
     addresses: tuple[str, ...], url: str | None, token_file: Path | None, ca: Path | None, timeout: float, as_json: bool
 ) -> None:
-    """List the members, as the member that is asked knows them."""
+    """List the cluster's members, as seen by the member that answers."""
     client = endpoints_of(addresses, url, token_file, ca).client()
     show(ask(lambda: client.get(PATH, timeout=timeout), as_json=as_json), as_json=as_json)
 
@@ -44,7 +44,7 @@ def list_members(
 @click.argument("address", metavar="HOST:PORT")
 @cluster_options
 def add_learner(member_id: int, address: str, **how: Any) -> None:
-    """Add member ID at HOST:PORT as a learner, which follows without a vote."""
+    """Add member ID at HOST:PORT as a learner, which replicates the data but does not vote."""
     change({"change": "add-learner", "id": member_id, "address": address}, **how)
 
 
@@ -52,7 +52,7 @@ def add_learner(member_id: int, address: str, **how: Any) -> None:
 @click.argument("member_id", type=MEMBER_ID, metavar="ID")
 @cluster_options
 def promote(member_id: int, **how: Any) -> None:
-    """Wait until learner ID has caught up, then give it a vote."""
+    """Wait until learner ID has caught up, then make it a voter."""
     change({"change": "promote", "id": member_id}, **how)
 
 
@@ -60,7 +60,7 @@ def promote(member_id: int, **how: Any) -> None:
 @click.argument("member_id", type=MEMBER_ID, metavar="ID")
 @cluster_options
 def demote(member_id: int, **how: Any) -> None:
-    """Make voter ID a learner, which follows without a vote."""
+    """Make voter ID a learner, which replicates the data but does not vote."""
     change({"change": "demote", "id": member_id}, **how)
 
 
@@ -71,7 +71,7 @@ def demote(member_id: int, **how: Any) -> None:
 def add(member_id: int, address: str, **how: Any) -> None:
     """Add member ID at HOST:PORT: as a learner first, and as a voter once it has caught up.
 
-    Start its process before or after this command.
+    You can start the new member's process before or after you run this command.
     """
     change({"change": "add", "id": member_id, "address": address}, **how)
 
@@ -80,9 +80,9 @@ def add(member_id: int, address: str, **how: Any) -> None:
 @click.argument("member_id", type=MEMBER_ID, metavar="ID")
 @cluster_options
 def replace(member_id: int, **how: Any) -> None:
-    """Replace member ID, which lost its data and runs again, by a new member in the same process.
+    """Let member ID rejoin under a new id, in the same process, after it has lost its data and been restarted.
 
-    The leader does this by itself at most four times a day. Use this command for further replacements.
+    The leader does this automatically at most four times a day. Use this command for further replacements.
     """
     change({"change": "replace", "id": member_id}, **how)
 
@@ -91,7 +91,7 @@ def replace(member_id: int, **how: Any) -> None:
 @click.argument("member_id", type=MEMBER_ID, metavar="ID")
 @cluster_options
 def remove(member_id: int, **how: Any) -> None:
-    """Remove member ID for good, then stop its process. Its id is never used again."""
+    """Remove member ID permanently. Stop its process yourself afterwards. The id cannot be used again."""
     change({"change": "remove", "id": member_id}, **how)
 
 

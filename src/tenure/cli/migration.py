@@ -120,7 +120,7 @@ def copy_options(command: Decorated) -> Decorated:
             "--allow-empty",
             is_flag=True,
             envvar="TENURE_ALLOW_EMPTY",
-            help="Succeed although SOURCE has no keys or no tables. [default: $TENURE_ALLOW_EMPTY]",
+            help="Succeed even if SOURCE has no keys or no tables. [default: $TENURE_ALLOW_EMPTY]",
         ),
         click.option(
             "--skip-database",
@@ -128,11 +128,13 @@ def copy_options(command: Decorated) -> Decorated:
             multiple=True,
             type=click.IntRange(0),
             metavar="N",
-            help="Leave this Redis database behind, and succeed without its keys. May be repeated.",
+            help="Skip this Redis database, without counting its keys as failures. May be repeated.",
         ),
         click.option("--no-check", is_flag=True, help="Do not compare the copy with the source."),
         click.option(
-            "--replace", is_flag=True, help="Replace what exists in TARGET. Without this option it is kept and listed."
+            "--replace",
+            is_flag=True,
+            help="Overwrite existing data in TARGET. By default, that data is kept and listed.",
         ),
         click.argument("target"),
         click.argument("source"),
@@ -163,14 +165,14 @@ def move_tables(source: str, target: str, dynamodb: dict[str, Any], options: dic
 
 
 drop_field_ttls_option = click.option(
-    "--drop-field-ttls", is_flag=True, help="Copy hashes whose fields have TTLs, without those TTLs."
+    "--drop-field-ttls", is_flag=True, help="Copy hashes without the TTLs of their fields."
 )
 
 
 @click.command("import")
 @copy_options
 @click.option(
-    "--follow", is_flag=True, help="After the copy, keep applying the writes of SOURCE until you switch over."
+    "--follow", is_flag=True, help="After the copy, keep applying new writes from SOURCE until you switch over."
 )
 @drop_field_ttls_option
 def import_(
@@ -185,7 +187,7 @@ def import_(
     skip_databases: tuple[int, ...],
     **dynamodb: Any,
 ) -> None:
-    """Copy the keys and functions of a Redis or Valkey, or DynamoDB tables, into a cluster, and compare them.
+    """Copy Redis or Valkey keys and functions, or DynamoDB tables, into a cluster, and verify the copy.
 
     SOURCE is redis://HOST:PORT, a dump file (.rdb or .rdb.gz), or the URL of a DynamoDB endpoint. TARGET is the address
     of any member for the same protocol: redis://HOST:PORT or http://HOST:PORT.
@@ -227,7 +229,7 @@ def export(
     skip_databases: tuple[int, ...],
     **dynamodb: Any,
 ) -> None:
-    """Copy the keys and functions of a cluster, or its DynamoDB tables, to another server, and compare them.
+    """Copy a cluster's keys and functions, or its DynamoDB tables, to another server, and verify the copy.
 
     SOURCE is the address of any member: redis://HOST:PORT or http://HOST:PORT. TARGET is redis://HOST:PORT, a dump file
     (.rdb or .rdb.gz), or the URL of a DynamoDB endpoint. Stop the writers first.

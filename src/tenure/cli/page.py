@@ -22,13 +22,17 @@ __all__ = ["page"]
 
 @click.command("page")
 @click.option(
-    "--port", type=click.IntRange(0, 65535), default=7131, show_default=True, help="On 127.0.0.1; 0 takes a free one."
+    "--port",
+    type=click.IntRange(0, 65535),
+    default=7131,
+    show_default=True,
+    help="The port to listen on at 127.0.0.1. Use 0 to pick a free port.",
 )
 @token_option
 @with_store
 @of_one_group
 def page(store: KeyValue, _timeout_s: float, *, port: int, token_file: Path | None) -> None:
-    """Serve the page of a store, with /metrics and /health, to this machine."""
+    """Serve a store's admin page, /metrics and /health on a local port."""
     from tenure.admin.serving import serve
     from tenure.store import Store
 

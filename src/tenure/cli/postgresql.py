@@ -30,9 +30,9 @@ def postgresql() -> None:
 
 @postgresql.command("schema")
 @click.option("--name", default="default", show_default=True, help="The name of the store.")
-@click.option("--role", metavar="ROLE", help="Also grant this role all that instances need.")
+@click.option("--role", metavar="ROLE", help="Also grant this role the privileges that instances need.")
 def schema(name: str, role: str | None) -> None:
-    """Print the SQL that creates a store or upgrades its functions, for instances whose role may not do that."""
+    """Print the SQL that creates a store or upgrades its functions. Use it if your service's role may not do so."""
 
     def script() -> str:
         from tenure._postgresql.tables import script
@@ -45,7 +45,7 @@ def schema(name: str, role: str | None) -> None:
 @postgresql.command("upgrade")
 @click.option("--url", metavar="URL", help="The store. [default: $TENURE_URL]")
 def upgrade(url: str | None) -> None:
-    """Allow all kinds of changes that this release knows. Instances of earlier releases stop when they meet one."""
+    """Enable every kind of write that this release supports. Older instances stop if they encounter a new kind."""
     location = database_url(url)
 
     def raise_kinds() -> tuple[int, int, bool]:

@@ -77,12 +77,12 @@ REPLICATED = "\nFor a replicated class, that is:\n\n    Replicated(YourClass, {a
     "--id",
     "member_id",
     type=click.IntRange(1),
-    help="Refuse a directory that is not this member's. [default: accept any]",
+    help="Check that the directory belongs to the member with this id. [default: accept any]",
 )
 @click.option(
     "--address",
     metavar="HOST:PORT",
-    help="The address for members that join the new cluster. Required unless the old group had one member. "
+    help="The address at which new members will reach this one. Required unless the old group had one member. "
     "[default: that member's]",
 )
 @click.option(
@@ -90,9 +90,10 @@ REPLICATED = "\nFor a replicated class, that is:\n\n    Replicated(YourClass, {a
 )
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def recover(directory: str, member_id: int | None, address: str | None, confirmed: bool, as_json: bool) -> None:
-    """Found a new cluster from the DIRECTORY of one member, or from a copy of it. The member must be stopped.
+    """Create a new cluster from the DIRECTORY of one member, or from a copy of it. The member must be stopped.
 
-    Of a damaged DIRECTORY, it takes the newest intact snapshot and the intact log behind it, and says what is lost.
+    If DIRECTORY is damaged, the command uses the newest intact snapshot and the intact log entries that follow it, and
+    reports what is lost.
     """
     from tenure.admin.address import split_address
     from tenure.engine._directory import recovery

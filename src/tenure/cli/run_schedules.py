@@ -22,9 +22,9 @@ __all__ = ["run_schedules"]
 @click.option("--name", "names", metavar="NAME", multiple=True, help=dedicated.NAME_HELP)
 @click.option("--start-member", is_flag=True, help=START_HELP)
 def run_schedules(modules: tuple[str, ...], names: tuple[str, ...], start_member: bool) -> None:
-    """Run the schedules that modules declare, such as shop.jobs, also with TENURE_SCHEDULES=off.
+    """Run the schedules declared in each MODULE (such as shop.jobs), even if TENURE_SCHEDULES=off is set.
 
-    After SIGTERM or Ctrl-C it waits for the runs under way.
+    After SIGTERM or Ctrl-C, the command waits for running jobs to finish.
     """
     guard = Guard(click.echo)
     if not start_member:

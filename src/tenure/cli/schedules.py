@@ -34,7 +34,9 @@ COLUMNS = {
 
 
 @click.command("schedules")
-@click.option("--run", "name", metavar="NAME", help="Ask for a run of this schedule now, and list nothing.")
+@click.option(
+    "--run", "name", metavar="NAME", help="Request an immediate run of this schedule instead of listing schedules."
+)
 @json_lines
 @with_store
 @of_one_group

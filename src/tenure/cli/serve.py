@@ -75,9 +75,9 @@ def credential_files(command: Decorated) -> Decorated:
 
 @click.command("serve")
 @click.argument("file", required=False, type=click.Path(dir_okay=False, path_type=Path))
-@click.option("--check", is_flag=True, help="Only check the settings: of the member with --id, or of all members.")
+@click.option("--check", is_flag=True, help="Check the settings and exit. Checks all members unless you give --id.")
 @click.option("--id", "member_id", type=click.IntRange(1), help="The id of the member to run.")
-@click.option("--cluster", help="The cluster's name, the same for all members, or its UUID.")
+@click.option("--cluster", help="The cluster's name or UUID, which must be the same for all members.")
 @click.option("--directory", type=click.Path(file_okay=False), help="Where this member keeps its data.")
 @click.option(
     "--member",
@@ -86,7 +86,7 @@ def credential_files(command: Decorated) -> Decorated:
     metavar="ID=HOST:PORT[,redis=HOST:PORT][,dynamodb=HOST:PORT][,admin=HOST:PORT][,group=N]",
     help="One member of the cluster. Give this option once for each member, including this one.",
 )
-@click.option("--peer", metavar="HOST:PORT", help="The address of this member for the other members, as in --member.")
+@click.option("--peer", metavar="HOST:PORT", help="The address at which other members reach this one, as in --member.")
 @click.option("--listen", metavar="HOST:PORT", help="The address to listen on for members, if it is not --peer.")
 @click.option("--redis", metavar="HOST:PORT", help="The address for Redis clients.")
 @click.option(
@@ -96,7 +96,7 @@ def credential_files(command: Decorated) -> Decorated:
     "--io-threads",
     type=click.IntRange(0),
     metavar="N",
-    help="Threads that serve Redis clients. 0, the default: the member's main loop serves them.",
+    help="Number of threads that serve Redis clients. With 0, the default, the member's main loop serves them.",
 )
 @click.option("--dynamodb", metavar="HOST:PORT", help="The address for DynamoDB clients.")
 @click.option(
@@ -118,7 +118,7 @@ def credential_files(command: Decorated) -> Decorated:
     "--join",
     multiple=True,
     metavar="HOST:PORT",
-    help="Join the running cluster of the member at this admin address; of several, the first that answers is used.",
+    help="Join a running cluster through this admin address. If you give several, the first that answers is used.",
 )
 @click.option("--learner", is_flag=True, help="With --join: stay a learner, which has no vote.")
 @click.option(
@@ -175,8 +175,8 @@ def serve(
 ) -> None:
     """Run one member of a cluster, described by FILE (TOML), by options, or by both.
 
-    With --join, the member joins a running cluster: --id, --peer and --directory are all it needs. Without FILE,
-    --member and --peer, $TENURE_URL and the other variables describe the member, as for `tenure.open`.
+    To join a running cluster, you need only --join, --id, --peer and --directory. If you give none of FILE, --member or
+    --peer, the settings come from $TENURE_URL and the other environment variables, as they do for `tenure.open`.
     """
     from tenure._configuration.members import listen_flags
     from tenure._configuration.settings_file import load, member_flag, parse_settings

@@ -39,8 +39,8 @@ def snapshot(
 ) -> None:
     """Tell members to take a snapshot now, so that they can remove the old part of their logs.
 
-    With --admin, one member takes it. With a settings file, every member does, one after the other. The command then
-    prints a line for each, and exits with 1 if it has missed one.
+    With --admin, the command asks one member. With a settings file, it asks every member in turn, prints a line for
+    each, and exits with code 1 if it missed any.
     """
     endpoints = endpoints_of(addresses, url, token_file, ca, spans_groups=True)
     if not endpoints.are_from_settings:

@@ -79,7 +79,7 @@ OF_GROUPS = " Over several groups, a row has the sums of the indexes, the highes
 @click.option(
     "--wait",
     type=click.FloatRange(0.1, 3600),
-    help="Wait up to this many seconds until every member answers, one leads and all are up to date.",
+    help="Wait up to this many seconds until there is a leader, and all members answer and are up to date.",
 )
 def status(
     arguments: tuple[str, ...],
@@ -91,10 +91,11 @@ def status(
     token_file: Path | None,
     wait: float | None,
 ) -> None:
-    """Show the members at these admin addresses (HOST:PORT), and the members that they know.
+    """Show the status of the members at these admin addresses (HOST:PORT), and of the members that they know.
 
-    In place of addresses it takes a settings file, or the URL of a store in PostgreSQL. If the command line names
-    nothing, a $TENURE_URL of PostgreSQL counts first, then $TENURE_ADMIN, then a settings file in $TENURE_URL.
+    Instead of addresses, you can give a settings file or the URL of a store in PostgreSQL. If you give nothing, the
+    command looks for a PostgreSQL URL in $TENURE_URL, then for addresses in $TENURE_ADMIN, and finally for a settings
+    file in $TENURE_URL.
     """
     if arguments == ("",):  # from a script that passes a variable which is not set
         arguments = ()

@@ -48,12 +48,12 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
         "addresses",
         envvar="TENURE_REDIS",
         metavar="HOST:PORT",
-        help="Redis address of a member, or several with commas; + separates groups. [default: $TENURE_REDIS]",
+        help="Redis address of a member. Separate addresses with commas, and groups with +. [default: $TENURE_REDIS]",
     )
     @click.option(
         "--directory",
         type=Directory(exists=True, path_type=Path),
-        help="In place of --redis: the data directory of a member on this machine, shared or stopped.",
+        help="In place of --redis: the data directory of a local member that is stopped or uses shared=True.",
     )
     @click.option("--password-file", type=FILE, help=f"File with the Redis password. [default: ${PASSWORD_VARIABLE}]")
     @click.option(

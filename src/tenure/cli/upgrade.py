@@ -24,7 +24,7 @@ EXIT_REFUSED = 1
 @click.argument("directories", metavar="DIRECTORY...", nargs=-1, required=True, type=Directory(file_okay=True))
 @click.option("--dry-run", is_flag=True, help="Try the conversion without writing anything.")
 def upgrade(directories: tuple[str, ...], *, dry_run: bool) -> None:
-    """Convert the DIRECTORY of a member of the first version to the current format. The member must be stopped.
+    """Convert a DIRECTORY written by tenure's first release to the current format. The member must be stopped.
 
     The old files are kept in DIRECTORY/before-upgrade. If the conversion is interrupted, run the command again.
     """

@@ -128,7 +128,7 @@ def error_tables() -> str:
         text += f"\n## {root.__name__}\n\n" + table(("error (code)", "retry", "what happened", "what to do"), rows)
     assert kinds == [errors.TenureError]
     names = ", ".join(f"`{kind.__name__}` (`{kind.code}`)" for kind in unused)
-    return f"{text}\n## Never raised\n\nThese remain for compatibility: {names}.\n"
+    return f"{text}\n## Never raised\n\nThese classes exist only for compatibility: {names}.\n"
 
 
 def error_row(kind: type[errors.TenureError]) -> tuple[str, ...]:
@@ -220,12 +220,15 @@ def command_line() -> str:
         uses.update(option for one in members for option in options(one) if option not in shared_by[family])
     common = sorted(option for option, count in uses.items() if count > 1 and option[0] != JSON_OPTION[0])
     common.append(JSON_OPTION)
-    text = "\n## Common options\n\nThe commands below only name these options:\n" + option_list(common)
+    text = (
+        "\n## Common options\n\nSeveral commands accept the following options, so they are explained only here:\n"
+        + option_list(common)
+    )
     for family, members in families.items():
         shared = shared_by[family]
         text += f"\n## {family}\n"
         if shared:
-            text += "\nOptions of all these commands:\n" + option_list(shared, common)
+            text += "\nAll commands in this section accept these options:\n" + option_list(shared, common)
         for one in members:
             arguments = [chunk for chunk in found[one].collect_usage_pieces(one) if chunk != "[OPTIONS]"]
             text += f"\n### `{' '.join([one.command_path, *arguments])}`\n\n{inspect.cleandoc(found[one].help or '')}\n"

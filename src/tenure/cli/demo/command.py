@@ -75,12 +75,14 @@ def show_postgresql(url: str, seconds: float | None, rate: float, *, kills_chief
     help="Keep the members' data in this directory.",
 )
 @click.option("--rate", type=click.FloatRange(16, 100_000), default=400.0, show_default=True, help="Calls per second.")
-@click.option("--plain", is_flag=True, help="Print plain lines instead of a live view, as without a terminal.")
 @click.option(
-    "--events", is_flag=True, help="In plain lines, print only events and the summary, not the figures of each second."
+    "--plain", is_flag=True, help="Print plain lines instead of a live view. This is the default without a terminal."
 )
 @click.option(
-    "--url", metavar="URL", help="Run three instances on this PostgreSQL instead, in a store that it drops again."
+    "--events", is_flag=True, help="In plain output, print only events and the summary, without the per-second figures."
+)
+@click.option(
+    "--url", metavar="URL", help="Run three instances on this PostgreSQL database instead, in a temporary store."
 )
 @click.option(
     "--groups",
