@@ -177,7 +177,7 @@ def test_console_examples(document, folder):
         assert output.count("healthy: 127.0.0.1") == 3
     if document == "docs/backup.md":
         assert "\nsmall\n" in output  # in the single directory
-        assert output.count("\ngreen\n") == 2  # in the restored cluster, and copied back from there
+        assert output.count("\ngreen\n") == 3  # imported, copied between directories, and in the restored cluster
     if document == "docs/migration.md":
         assert output.count(" 0 not copied, 0 different\n") == 5
         assert "\nblue\n" in output
