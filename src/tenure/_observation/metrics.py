@@ -26,25 +26,25 @@ GAUGES = {
     "oldest_lock_s": ("lock_oldest_seconds", "how long the oldest lock has been held; roles and jobs do not count"),
     "limits_refusing": (
         "limits_refusing",
-        "rate limits that have refused in the last minute; at most 30 for a process",
+        "rate limits that refused a request in the last minute; each process reports at most 30",
     ),
 }
 # By the fields of a schedule in a report.
 JOBS = {
-    "is_failing": ("job_failing", "gauge", "1 if the last run that has ended has failed"),
+    "is_failing": ("job_failing", "gauge", "1 if the last completed run failed"),
     "is_running": ("job_running", "gauge", "1 while a run is under way"),
     "failures": ("job_failures_total", "counter", "runs that have failed, in any process"),
-    "duration_s": ("job_last_duration_seconds", "gauge", "how long the last run that has ended took"),
+    "duration_s": ("job_last_duration_seconds", "gauge", "how long the last completed run took"),
     "last_success": ("job_last_success_timestamp_seconds", "gauge", "when a run last succeeded, in Unix time"),
     "next_run": (
         "job_next_run_timestamp_seconds",
         "gauge",
-        "when the next run is due; in the past if none has begun it",
+        "when the next run is due; in the past if no process has started a run that is due",
     ),
 }
 SHARED_READS = {
-    "shared_lease_hits_total": "with shared=True: reads of this process that a lease or a grant covered",
-    "shared_lease_misses_total": "with shared=True: reads of this process that asked the member instead",
+    "shared_lease_hits_total": "with shared=True: reads by this process that a lease or a grant covered",
+    "shared_lease_misses_total": "with shared=True: reads by this process that had to ask the member",
 }
 
 
@@ -87,13 +87,13 @@ def process_metrics(*stores: KeyValue) -> Iterator[Family]:
         return sum(getattr(activity, name).total for activity in activities)
 
     for name, meaning, total in (
-        ("cache_outages_total", "outages that `cached` or a cache with fail_open has met", sum_of("cache_outages")),
-        ("cache_failed_reads_total", "reads that these outages have turned into misses", sum_of("cache_failed_reads")),
-        ("cache_failed_writes_total", "writes of caches that have failed in them", sum_of("cache_failed_writes")),
+        ("cache_outages_total", "outages seen by `cached` or by a cache with fail_open", sum_of("cache_outages")),
+        ("cache_failed_reads_total", "cache reads that missed because of an outage", sum_of("cache_failed_reads")),
+        ("cache_failed_writes_total", "cache writes that failed during an outage", sum_of("cache_failed_writes")),
         ("limit_refusals_total", "requests that a rate limit has refused", sum_of("limit_refusals")),
-        ("lock_attempts_total", "attempts to take a lock or a role that have ended", sum_of("lock_attempts")),
-        ("lock_wait_seconds_total", "time that these attempts have taken", sum_of("lock_wait_us") / 1e6),
-        ("lock_timeouts_total", "attempts that have raised LockHeld", sum_of("lock_timeouts")),
+        ("lock_attempts_total", "completed attempts to acquire a lock or a role", sum_of("lock_attempts")),
+        ("lock_wait_seconds_total", "time spent waiting for locks and roles", sum_of("lock_wait_us") / 1e6),
+        ("lock_timeouts_total", "lock attempts that raised LockHeld", sum_of("lock_timeouts")),
         ("locks_lost_total", "locks and roles that were lost while their block ran", sum_of("locks_lost")),
     ):
         yield Family(name, "counter", meaning, [Sample(process, total)])
@@ -107,6 +107,6 @@ def process_metrics(*stores: KeyValue) -> Iterator[Family]:
         stale[prefix] = stale.get(prefix, False) or not feed.is_current()
         invalid.setdefault(prefix, set()).update(feed.errors())
     if stale:
-        yield labelled("settings_stale", "gauge", "1 while settings do not follow the group", "prefix", stale.items())
+        yield labelled("settings_stale", "gauge", "1 while live settings are out of date", "prefix", stale.items())
         counts = ((prefix, len(names)) for prefix, names in invalid.items())
         yield labelled("settings_invalid", "gauge", "fields whose stored value is rejected", "prefix", counts)

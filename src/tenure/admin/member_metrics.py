@@ -28,24 +28,24 @@ REMAINING = {
     "grant": "how long this follower's grant remains valid; 0 without one",
 }
 LEASE_READS = {
-    ("python", "hits"): "reads from Python in the member's process that a lease or a grant covered, DynamoDB's too",
-    ("python", "misses"): "such reads that asked a quorum instead, and calls of `linearizable_read`",
+    ("python", "hits"): "Python and DynamoDB reads in the member's process that a lease or a grant covered",
+    ("python", "misses"): "reads in the member's process that asked a quorum: Python, DynamoDB, `linearizable_read`",
     ("dynamodb", "hits"): "consistent DynamoDB reads that a lease or a grant covered",
     ("dynamodb", "misses"): "consistent DynamoDB reads that waited for other members",
 }
 # What each counter counts, as Prometheus and the manual show it.
 GRANTS = {
-    "grants_given": "on the leader: the followers whose reports each write waits for, since they hold grants",
+    "grants_given": "on the leader: the number of followers that hold a grant; each write waits for them",
     "awaited_holder": "on the leader: the id of the follower that a stored write is waiting for now; 0 for none",
 }
 HANGS = {
-    "hung_index": "the log index for which a Python machine's `apply` has run longer than `apply_limit_s`; 0 for none",
-    "hung_peers": "other members that report such a call now",
+    "hung_index": "the log index at which a Python state machine's `apply` exceeds `apply_limit_s`; 0 for none",
+    "hung_peers": "other members that currently report a hung `apply` call",
 }
 COUNTERS = {
-    "hung_applies": "calls of a Python machine's `apply` that ran longer than `apply_limit_s`",
+    "hung_applies": "calls to a Python state machine's `apply` that ran longer than `apply_limit_s`",
     "grant_pauses": "times that a follower was refused grants for a while, since it had delayed writes",
-    "missed_ticks": "steps of the member's timers that were skipped because it was late",
+    "missed_ticks": "timer ticks that the member skipped because it was running late",
     "passes": "rounds of the member's main loop",
     "late_passes": "rounds of the main loop that took longer than a tick",
     "proposals": "commands that were proposed to the group",
@@ -56,21 +56,21 @@ COUNTERS = {
     "lease_renewals": "times that this member extended its lease",
 }
 HISTOGRAMS = {
-    "lease_read": "a check of the lease from Python; only test reads are timed, 16 for each report",
-    "quorum_read": "each confirmed quorum read, from when the member asks until it may answer",
-    "write": "on the leader, each log entry (a batch of writes), from its proposal until it is applied",
-    "log_write": "each write to this member's log file, with its wait in the queue and its sync",
+    "lease_read": "time to check the lease from Python; only test reads are timed, 16 for each report",
+    "quorum_read": "time for a successful quorum read, from when the member asks until it may answer",
+    "write": "on the leader: time from proposing a log entry (a batch of writes) to applying it",
+    "log_write": "time for a write to this member's log file, including queueing and syncing",
 }
 DISK = {
     "log_bytes": "size of the log files, including the space reserved in them",
     "snapshot_bytes": "size of the snapshot files",
     "free_bytes": "free space on the file system of the member's directory",
-    "size_bytes": "size of that file system",
+    "size_bytes": "size of the file system of the member's directory",
 }
 STORE = {
-    "used_bytes": "memory that the items of the store take; with several groups, of the fullest",
-    "evictable_bytes": "about how much of that memory eviction could free, or a cache's snapshots keep",
-    "limit_bytes": "above it, writes are refused: max_memory_bytes, or what the store's addresses can hold",
+    "used_bytes": "memory used by the store's items; with several groups, by the fullest group",
+    "evictable_bytes": "estimate of the used memory that eviction could free or that a cache's snapshots retain",
+    "limit_bytes": "memory use above which writes are refused: max_memory_bytes, or the store's address space",
 }
 FENCES = {
     "hits": "reads that the lease covered",
@@ -87,8 +87,8 @@ REDIS = {
     "commands": "Redis commands received",
     "writes": "Redis commands that were sent to the leader",
     "forwarded": "Redis writes that a follower passed to the leader",
-    "lease_hits": "Redis reads that the lease covered",
-    "lease_misses": "Redis reads for which no lease was valid",
+    "lease_hits": "Redis reads that a lease or a grant covered",
+    "lease_misses": "Redis reads that no lease or grant covered",
     "read_index_reads": "Redis reads answered after a quorum confirmed them",
     "ended_keys": "Redis reads that found an expired key and had it removed",
     "marks": "an older name for tenure_redis_ended_keys_total",
@@ -216,7 +216,7 @@ def client_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
         else:
             yield single(f"redis_{name}_total", "counter", REDIS.get(name, name.replace("_", " ")), value)
     for name, value in report.get("dynamodb", {}).items():
-        meaning = "records kept in DynamoDB streams" if name == "stream_records" else "memory that these records take"
+        meaning = "records kept in DynamoDB streams" if name == "stream_records" else "memory used by stream records"
         yield single(f"dynamodb_{name}", "gauge", meaning, value)
     if threads := list(enumerate(report.get("redis_threads", ()), 1)):
         for name, kind, meaning, field, unit in (

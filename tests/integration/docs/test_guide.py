@@ -164,6 +164,7 @@ def test_console_examples(document, folder):
         assert re.findall(r"^visit (\d+)$", output, re.MULTILINE) == ["1", "2", "1", "2"]
         assert "\n2\n" in output
         assert "leader" in output
+    if document == "docs/monitoring.md":
         assert re.search(r"^tenure_shared_lease_hits [1-9]", output, re.MULTILINE)
     if document == "docs/security.md":
         assert output.count('"ready": true') == 3
