@@ -155,6 +155,14 @@ figures: build $(TOOLS)
 	cp build/figures/*.png docs/images/
 	$(BIN)/python -m tests.integration.docs.reference
 
+# Compares tenure with hashicorp/raft, cowsql's raft and a Redis that syncs, on a quiet machine, and puts the results into the
+# manual and the README. It needs Debian, strace and Redis, and builds the peers in build/peers.
+.PHONY: peers
+peers: build $(TOOLS)
+	$(BIN)/python -m benchmarks.peers
+	$(BIN)/python -m tests.integration.docs.figures --peers build/peers
+	$(BIN)/python -m tests.integration.docs.reference
+
 ruff: $(READY)
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check

@@ -10,6 +10,7 @@ No case judges a time, so none fails on a busy machine. A case is skipped if its
 from __future__ import annotations
 
 import sys
+from collections import Counter
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -69,6 +70,10 @@ pytest_runtest_setup = pytest_runtest_call  # the fixtures start the clusters
 def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
     for sentence in config.stash[SENTENCES]:
         terminalreporter.write_line(sentence)
+    if not terminalreporter.hasopt("s"):  # otherwise pytest prints the reasons itself
+        reasons = Counter(report.longrepr[2] for report in terminalreporter.stats.get("skipped", []))
+        for reason, count in reasons.items():
+            terminalreporter.write_line(f"SKIPPED [{count}] {reason.removeprefix('Skipped: ')}")
 
 
 @pytest.fixture

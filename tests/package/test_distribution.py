@@ -83,7 +83,7 @@ def test_the_source_distribution_has_what_a_build_and_a_test_run_need(distributi
         names = {name.partition("/")[2] for name in archive.getnames()}
     assert names >= {"setup.py", "pyproject.toml", "LICENSE", "README.md", "tests/conftest.py", "src/tenure/py.typed"}
     assert names >= {str(path.relative_to(ROOT)) for path in SOURCES.rglob("*.[ph][yxp][xdp]")}
-    drivers = {str(path.relative_to(ROOT)) for path in (ROOT / "tests").rglob("*.cpp")}
+    drivers = {str(path.relative_to(ROOT)) for top in ("tests", "benchmarks") for path in (ROOT / top).rglob("*.cpp")}
     assert {name for name in names if name.endswith((".so", ".cpp", ".pyc")) or name.startswith("build/")} == drivers
 
 

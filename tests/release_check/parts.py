@@ -7,6 +7,7 @@ import shlex
 import sys
 from dataclasses import dataclass, field
 
+from benchmarks.peers import systems
 from tests.faults.previous import releases
 from tests.release_check.programs import MOD_WSGI, POSTGRESQL, QEMU, REDIS_8, VALKEY, Program, python
 from tests.release_check.stock import chosen_release, unmet_need
@@ -30,6 +31,12 @@ class Step:
 
 def bench() -> list[Step]:
     return [Step("bounds on time, rate and memory", (*MAKE, "--old-file=build", "bench"))]
+
+
+def peers() -> list[Step]:
+    """The measurement of `make peers`, which leaves the manual's pages as they are."""
+    command = (sys.executable, "-m", "benchmarks.peers")
+    return [Step("beside other Raft libraries and Redis", command, unmet_need=systems.unmet_need())]
 
 
 def long() -> list[Step]:
@@ -120,6 +127,7 @@ def postgresql() -> list[Step]:
 def parts() -> dict[str, list[Step]]:
     return {
         "bench": bench(),
+        "peers": peers(),
         "long": long(),
         "mixed": mixed(),
         "tsan": sanitized("tsan"),

@@ -170,3 +170,12 @@ def test_a_microbenchmark_that_loses_its_leader_is_skipped_and_any_other_error_f
     (tmp_path / "test_it.py").write_text(cases + "def test_fault(): raise errors.Closed('')\n")
     with pytest.raises(AssertionError, match="1 failed, 2 skipped"):
         run("-m", "pytest", "-p", "no:cacheprovider", cwd=tmp_path)
+
+
+@pytest.mark.parametrize("options", [(), ("-ra",)])
+def test_skipped_microbenchmarks_print_their_reason_once(options, tmp_path):
+    shutil.copy(FOLDER / "conftest.py", tmp_path)
+    cases = "import pytest\n@pytest.mark.parametrize('n', [1, 2])\ndef test_it(n): pytest.skip('needs an extra')\n"
+    (tmp_path / "test_it.py").write_text(cases)
+    printed = run("-m", "pytest", "-p", "no:cacheprovider", *options, cwd=tmp_path)
+    assert len(re.findall(r"^SKIPPED \[2\].* needs an extra$", printed, re.MULTILINE)) == 1

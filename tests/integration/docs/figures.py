@@ -1,16 +1,19 @@
-"""The measured figures of the manual. `make figures` runs this module to put its results into the pages' tables.
+"""The measured figures of the manual. `make figures` and `make peers` run this module to put their results into it.
 
-A row is found by its first cell. The README's table is made from those rows, by `make reference`.
+`make figures` finds each row by its first cell, and `make peers` replaces a marked part of the page. The README's table
+is made from those rows, by `make reference`.
 """
 
 from __future__ import annotations
 
+import argparse
 import json
 import os
 import platform
 import re
-import sys
+import shutil
 from pathlib import Path
+from statistics import median
 from typing import TYPE_CHECKING, Any
 
 from tenure._bench.picture import spoken
@@ -19,7 +22,7 @@ from tenure._bench.results import HEADLINE, number, ratio_text, times
 from .documents import ROOT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
 Rows = dict[str, list[str]]  # the other cells, by the first
 
@@ -42,12 +45,30 @@ FAILOVERS = {  # the kinds and the measures of `benchmarks/failover.py`
 REFERENCES = {
     "skeleton": "the same messages and disk syncs without Raft",
     "time.monotonic_ns()": "`time.monotonic_ns()`",
+    "on its leader": "on the leader",
 }
+SAME = "about the same"
+PEERS_PART = re.compile(r"(?<=<!-- made by `make peers` -->\n).*?(?=<!-- until here -->)", re.DOTALL)
+PEER_NAMES = {"Redis": "a Redis that syncs every write"}
+PEER_HEADLINES = (  # the rows and the peers that the README shows
+    ("Redis `SET` by 50 clients", PEER_NAMES["Redis"]),
+    ("durable writes by one thread", "cowsql's raft"),
+    ("durable writes by 64 tasks", "hashicorp/raft"),
+    ("ReadIndex by 64 tasks", "hashicorp/raft"),
+)
+
+
+def cells_of(text: str) -> list[list[str]]:
+    return [[cell.strip() for cell in line.split("|")[1:-1]] for line in text.splitlines() if line.startswith("| ")]
 
 
 def rows_of(text: str) -> Rows:
-    lines = ([cell.strip() for cell in line.split("|")] for line in text.splitlines() if line.startswith("| "))
-    return {cells[1]: cells[2:-1] for cells in lines}
+    return {name: cells for name, *cells in cells_of(text)}
+
+
+def rounds_disagree(ratios: Sequence[float]) -> bool:
+    """Whether each side won more than a tenth of the rounds. A rare stall must not hide a win or a loss."""
+    return min(sum(ratio > 1 for ratio in ratios), sum(ratio < 1 for ratio in ratios)) > len(ratios) / 10
 
 
 # ------------------------------------------------------------------------------------------------------- the README
@@ -55,22 +76,32 @@ def rows_of(text: str) -> Rows:
 
 def headline_rows() -> Iterator[tuple[str, ...]]:
     """The README's rows, under names that a newcomer knows."""
-    found = rows_of((ROOT / BENCHMARKS).read_text(encoding="utf-8"))
-    lease_read = next(cells for name, cells in found.items() if name.startswith("lease_read()"))
+    page = (ROOT / BENCHMARKS).read_text(encoding="utf-8")
+    found = rows_of(page)
+
+    def alone(meaning: str, name: str) -> tuple[str, ...]:
+        return meaning, rounded(found[name][0]), "", ""
+
+    def with_reference(meaning: str, name: str) -> tuple[str, ...]:
+        ours, theirs, ratio = found[name]
+        return compared(meaning, ours, theirs, is_tie=SAME in ratio)
+
     script, by_read_index, *_ = found["Lua script, 1 ms"]
-    yield compared("a lease read, which is the check alone", *lease_read[:2])
-    yield "`get` on the leader: that check and the lookup", rounded(found["kv.get(), live leader"][0]), "", ""
-    yield compared("a Redis client's Lua script, with 1 ms between the members", script, f"{by_read_index} (ReadIndex)")
-    yield compared("a durable write by one client", *found["durable write p50"][:2])
-    yield compared("Redis `GET` by 50 clients", *found["Redis GET, 50 clients"][:2])
-    ours, theirs, _ = found["Redis SET, 50 clients"]
-    yield compared("Redis `SET` by 50 clients", ours, theirs.replace(")", ", without a disk)"))
-    yield (
-        "failover: from killing the leader to the next write",
-        rounded(found[FAILOVERS["kill", "write_ms"]][0]),
-        "",
-        "",
+    yield with_reference("a lease read, which is the check alone", HEADLINE)
+    yield alone("`get` on the leader: that check and the lookup", "kv.get(), live leader")
+    yield alone("`get` on a follower, which by default asks the leader", "kv.get(), follower, p50")
+    yield with_reference('`get` on a follower with `reads="everywhere"`', "kv.get(), follower with a grant")
+    yield compared(
+        "a Lua script that only reads, with a delay of 1 ms each way between members",
+        script,
+        f"{by_read_index} (ReadIndex)",
     )
+    yield with_reference("Redis `GET` by 50 clients", "Redis GET, 50 clients")
+    peer_rows = cells_of(PEERS_PART.search(page)[0])
+    for name, peer in PEER_HEADLINES:
+        yield from (tuple(row) for row in peer_rows if row[0] == name and row[2].endswith(f"({peer})"))
+    yield with_reference("the latency of a durable write", "durable write p50")
+    yield alone("failover: from killing the leader to the next write", FAILOVERS["kill", "write_ms"])
 
 
 def parsed(cell: str) -> tuple[float, str, str | None]:
@@ -93,11 +124,11 @@ def rounded(cell: str) -> str:
     return f"{two_digits(value)} {unit.replace('us', 'µs')}" + (f" ({REFERENCES.get(name, name)})" if name else "")
 
 
-def compared(meaning: str, ours: str, theirs: str) -> tuple[str, ...]:
+def compared(meaning: str, ours: str, theirs: str, *, is_tie: bool = False) -> tuple[str, ...]:
     (value, unit, _), (reference, _, _) = parsed(ours), parsed(theirs)
     speed = reference / value if unit in SECONDS else value / reference
     factor = two_digits(max(speed, 1 / speed))
-    result = "neither faster nor slower" if factor == "1.0" else f"{factor} times {'faster' if speed > 1 else 'slower'}"
+    result = SAME if is_tie or factor == "1.0" else f"{factor} times {'faster' if speed > 1 else 'slower'}"
     return meaning, rounded(ours), rounded(theirs), result
 
 
@@ -110,7 +141,8 @@ def of_bench(findings: list[dict[str, Any]]) -> Rows:
         if one["reference"] is None:
             return [value, "", ""]
         reference = f"{number(one['reference'])} {one['unit']} ({one['reference_name']})"
-        return [value, reference, ratio_text(one["value"] / one["reference"])]
+        ratio = ratio_text(one["value"] / one["reference"])
+        return [value, reference, f"{ratio} ({SAME})" if rounds_disagree(one["turns"]) else ratio]
 
     return {one["name"]: cells(one) for one in findings}
 
@@ -151,6 +183,30 @@ def of_failover(found: dict[str, Any]) -> Rows:
     return {name: [pause(row["p50"]), pause(row["max"])] for name, row in rows if name}
 
 
+def of_peers(rows: list[dict[str, Any]]) -> Iterator[tuple[str, ...]]:
+    """A line of the table for each load and each peer."""
+    for row in rows:
+        peers, unit = dict(row["rounds"]), row["unit"]
+        ours = peers.pop("tenure")
+        for peer, theirs in peers.items():
+            yield compared(
+                row["name"],
+                f"{median(ours):f} {unit}",
+                f"{median(theirs):f} {unit} ({PEER_NAMES.get(peer, peer)})",
+                is_tie=rounds_disagree([own / other for own, other in zip(ours, theirs, strict=True)]),
+            )
+
+
+def peers_part(found: dict[str, Any]) -> str:
+    lines = [("", "tenure", "for comparison", "tenure is"), ("---",) * 4, *of_peers(found["rows"])]
+    table = "".join(f"| {' | '.join(line)} |\n" for line in lines)
+    versions = ", ".join(f"{name} {version}" for name, version in found["versions"].items())
+    return (
+        f"\nThese figures were measured on {this_machine()}.\nVersions: {versions}.\n\n{table}\n"
+        "![The rates from the table on a logarithmic scale, with the range of their rounds](images/peers.png)\n\n"
+    )
+
+
 def with_rows(text: str, rows: Rows) -> tuple[str, list[str]]:
     """Return the page with these rows, and the rows that were not measured although others of their table were."""
     kept = []
@@ -182,7 +238,15 @@ def results_in(folder: Path) -> Rows:
     return rows
 
 
-def main(folder: Path) -> None:
+def write_peers(folder: Path) -> None:
+    page, part = ROOT / BENCHMARKS, peers_part(json.loads((folder / "peers.json").read_text(encoding="utf-8")))
+    text, replaced = PEERS_PART.subn(lambda _: part, page.read_text(encoding="utf-8"))
+    assert replaced == 1, f"{BENCHMARKS} must mark one part for `make peers`"
+    shutil.copy(folder / "peers.png", page.parent / "images")
+    page.write_text(text, encoding="utf-8")
+
+
+def write_figures(folder: Path) -> None:
     rows = results_in(folder)
     for page in (ROOT / BENCHMARKS, ROOT / MORE_FIGURES):
         text, kept = with_rows(page.read_text(encoding="utf-8"), rows)
@@ -192,4 +256,8 @@ def main(folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", type=Path, help="where the results are")
+    parser.add_argument("--peers", action="store_true", help="the results are those of `make peers`")
+    arguments = parser.parse_args()
+    (write_peers if arguments.peers else write_figures)(arguments.folder)

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import json
 import re
+import shutil
 from typing import TYPE_CHECKING
 
 import pytest
+from benchmarks.peers import comparisons
 
-from tenure._bench.results import HEADLINE
+from tenure._bench.results import HEADLINE, found_in_turns
 
 from . import figures
 from .documents import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
 FIGURE = re.compile(r"(1/)?([\d,]+(?:\.(\d+))?)(?: (ns|us|ms|s)\b)?")
 SECONDS = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1.0, None: 1.0}
@@ -65,7 +69,7 @@ def test_only_rounding_may_separate_a_ratio_from_the_quotient() -> None:
         ("121.8 ns", "78,730 ns (ReadIndex)", ("120 ns", "79 µs (ReadIndex)", "650 times faster")),
         ("998 us", "500 us", ("1.0 ms", "500 µs", "2.0 times slower")),
         ("14,068 requests/s", "32,345 requests/s", ("14,000 requests/s", "32,000 requests/s", "2.3 times slower")),
-        ("99 requests/s", "100 requests/s", ("99 requests/s", "100 requests/s", "neither faster nor slower")),
+        ("99 requests/s", "100 requests/s", ("99 requests/s", "100 requests/s", "about the same")),
     ],
 )
 def test_the_readme_has_two_digits_and_says_who_is_faster(ours: str, theirs: str, shown: tuple[str, ...]) -> None:
@@ -74,7 +78,7 @@ def test_the_readme_has_two_digits_and_says_who_is_faster(ours: str, theirs: str
 
 def test_new_results_replace_their_rows_and_the_others_are_named() -> None:
     page = (ROOT / figures.BENCHMARKS).read_text(encoding="utf-8")
-    finding = {"name": HEADLINE, "value": 100, "unit": "ns", "reference": 65_000, "reference_name": "ReadIndex"}
+    finding = found_in_turns(HEADLINE, "ns", [(100, 65_000)], "ReadIndex").as_dict()
     results = figures.of_bench([finding, finding | {"name": "kv.get(), live leader", "value": 7, "reference": None}])
     pauses = [{"kind": kind, "what": what, "p50": 4.2, "max": 1234} for kind, what in figures.FAILOVERS]
     text, kept = figures.with_rows(page, results | figures.of_failover({"rows": pauses}))
@@ -85,3 +89,65 @@ def test_new_results_replace_their_rows_and_the_others_are_named() -> None:
     assert not {"PutItem", *figures.FAILOVERS.values()} & set(kept)
     assert figures.with_rows(text, results)[0] == text
     assert figures.MACHINE.search(page)
+
+
+@pytest.fixture
+def copied_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    (tmp_path / "docs/images").mkdir(parents=True)
+    monkeypatch.setattr(figures, "ROOT", tmp_path)
+    return shutil.copy(ROOT / figures.BENCHMARKS, tmp_path / figures.BENCHMARKS)
+
+
+def write_peers(folder: Path, ours: list[float]) -> None:
+    """Publish invented results for the real loads. Every peer reaches 100 in every round."""
+    rows = [
+        {
+            "name": name,
+            "unit": "calls/s",
+            "rounds": {system: [100] * len(ours) for system in systems} | {"tenure": ours},
+        }
+        for load in (*comparisons.WRITES, *comparisons.READS, comparisons.REDIS_SET)
+        for name, systems in load.rows.items()
+    ]
+    rows.append({"name": "restart", "unit": "s", "rounds": {"tenure": [1.5], "hashicorp/raft": [0.5]}})
+    (folder / "peers.json").write_text(json.dumps({"versions": {"Go": "1.2.3"}, "rows": rows}))
+    (folder / "peers.png").write_bytes(b"a plot")
+    figures.write_peers(folder)
+
+
+@pytest.mark.parametrize(
+    ("ours", "result"),
+    [
+        ([120, 130, 140], "1.3 times faster"),
+        ([40, 50, 60], "2.0 times slower"),
+        ([90, *[130] * 8], "about the same"),
+        ([40, 50, 110], "about the same"),
+        ([110, *[50] * 9], "2.0 times slower"),
+        ([110, 110, *[50] * 8], "about the same"),
+        ([3e6], "30,000 times faster"),
+    ],
+)
+def test_the_readme_names_a_winner_only_if_the_rounds_agree(copied_page, tmp_path, ours, result) -> None:
+    write_peers(tmp_path, ours)
+    rounds = [(value, 100) for value in ours]
+    findings = [found_in_turns(name, "calls/s", rounds, "a peer") for name in (HEADLINE, "Redis GET, 50 clients")]
+    text, _ = figures.with_rows(copied_page.read_text("utf-8"), figures.of_bench([one.as_dict() for one in findings]))
+    copied_page.write_text(text, "utf-8")
+    results = {row[0]: row[-1] for row in figures.headline_rows()}
+    assert results["Redis `GET` by 50 clients"] == result
+    assert [results[name] for name, _ in figures.PEER_HEADLINES] == [result] * 4
+    assert is_quotient(*figures.rows_of(text)["Redis GET, 50 clients"])
+
+
+def test_the_results_of_the_peers_replace_only_their_part_of_the_page(copied_page, tmp_path) -> None:
+    before = copied_page.read_text("utf-8")
+    write_peers(tmp_path, [777])
+    write_peers(tmp_path, [200])
+    after = copied_page.read_text("utf-8")
+    assert figures.PEERS_PART.sub("", after) == figures.PEERS_PART.sub("", before)
+    assert "780 calls/s" not in after
+    assert "| 200 calls/s | 100 calls/s (a Redis that syncs every write) | 2.0 times faster |\n" in after
+    assert "\n| restart | 1.5 s | 500 ms (hashicorp/raft) | 3.0 times slower |\n" in after
+    assert "Versions: Go 1.2.3." in after
+    assert after.count("(images/peers.png)") == 1
+    assert (copied_page.parent / "images/peers.png").read_bytes() == b"a plot"

@@ -1,0 +1,54 @@
+"""Checks with strace that a system syncs its writes. One that did not would win every comparison unfairly."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import signal
+import subprocess
+from pathlib import Path
+
+from benchmarks.peers.clusters import Cluster
+
+SYNC = re.compile(r"\bf(?:data)?sync\(|RWF_DSYNC")  # cowsql passes that flag to io_submit
+LOAD_S = 0.4
+
+
+class NotSynced(Exception):
+    """A system could not be shown to sync every write."""
+
+
+@contextlib.contextmanager
+def traced(pid: int, file: Path):
+    command = ["strace", "-f", "-s1", "-e", "fsync,fdatasync,io_submit", "-o", file, "-p", str(pid)]
+    tracer = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
+    try:
+        if "attached" not in (message := tracer.stderr.readline()):
+            raise NotSynced(f"cannot count the syncs. Run as root, or allow ptrace. {message.strip()}")
+        yield
+    finally:
+        tracer.send_signal(signal.SIGINT)
+        tracer.communicate()
+
+
+def are_enough(syncs: list[int], writes: int, durable_copies: int) -> bool:
+    """Whether these counts, one for each member, allow every write of a lone caller to be on enough disks.
+
+    The counts are added up, because a member that falls behind syncs several writes at once, and the followers may take
+    turns in completing the majority.
+    """
+    return sum(min(count, writes) for count in syncs) >= durable_copies * writes > 0
+
+
+def check_syncs(cluster: Cluster, verb: str) -> None:
+    """Trace the members while one caller writes, and raise `NotSynced` if they sync too rarely."""
+    files = {member.pid: cluster.folder / f"trace-{member.pid}" for member in cluster.members}
+    with contextlib.ExitStack() as stack:
+        for pid, file in files.items():
+            stack.enter_context(traced(pid, file))
+        writes = int(cluster.measure(verb, 1, LOAD_S).calls)
+    syncs = [len(SYNC.findall(file.read_text(encoding="utf-8"))) for file in files.values()]
+    summary = f"{cluster.system}: the members synced {syncs} times for {writes} writes"
+    if not are_enough(syncs, writes, cluster.durable_copies):
+        raise NotSynced(f"{summary}, but {cluster.durable_copies} of them must sync each write. Check their settings.")
+    print(summary, flush=True)

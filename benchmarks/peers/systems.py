@@ -1,0 +1,51 @@
+"""The systems that are compared: what they need, how they are built and started, and their versions."""
+
+from __future__ import annotations
+
+import platform
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+SOURCES = Path(__file__).resolve().parent
+BUILD = SOURCES.parents[1] / "build" / "peers"
+
+TENURE, HASHICORP, COWSQL, REDIS = "tenure", "hashicorp/raft", "cowsql's raft", "Redis"
+MEMBER_COMMANDS = {
+    TENURE: (sys.executable, SOURCES / "tenure_member.py"),
+    HASHICORP: (BUILD / "hashicorp",),
+    COWSQL: (BUILD / "cowsql",),
+}
+NEEDED_PROGRAMS = ("g++", "strace", "redis-server", "redis-cli", "redis-benchmark")
+
+
+def unmet_need() -> str:
+    """Why the comparison cannot run on this machine. The string is empty if it can."""
+    try:
+        is_debian = platform.freedesktop_os_release()["ID"] == "debian"
+    except OSError:
+        is_debian = False
+    if not is_debian:
+        return "the peers are built from Debian's packages: run this on Debian 12 or 13, for example in a container"
+    if missing := [program for program in NEEDED_PROGRAMS if not shutil.which(program)]:
+        return f"{', '.join(missing)} not found: apt install g++ strace redis-server redis-tools"
+    return ""
+
+
+def build() -> None:
+    subprocess.run(["bash", SOURCES / "build.sh"], check=True)
+
+
+def versions() -> dict[str, str]:
+    """The upstream versions of the peers, without Debian's revisions."""
+    packages = dict(re.findall(r"^(\S+)\t(\S+)-", (BUILD / "versions").read_text(encoding="utf-8"), re.MULTILINE))
+    redis = subprocess.check_output(["redis-server", "--version"], text=True)
+    return {
+        HASHICORP: packages["golang-github-hashicorp-raft-dev"],
+        "goleveldb": packages["golang-github-syndtr-goleveldb-dev"],
+        "Go": packages["golang-1.24-go"],
+        COWSQL: packages["libraft-dev"],
+        REDIS: re.search(r"v=(\S+)", redis)[1],
+    }
