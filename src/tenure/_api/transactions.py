@@ -257,13 +257,19 @@ def check_deadline(deadline: float | None, conflict: Conflict) -> None:
         raise Timeout(NEVER_ITS_TURN) from conflict
 
 
+def passes_transaction(argument: object, attempt: Transaction) -> bool:
+    """Whether `argument` is the transaction or its `json`, or is a decorator's `*args` or `**kwargs` with either."""
+    values = argument.values() if type(argument) is dict else argument if type(argument) is tuple else [argument]
+    return any(one is attempt or (type(one) is JsonTransaction and one._raw is attempt) for one in tuple(values))
+
+
 def check_coroutine(coroutine: CoroutineType[Any, Any, Any], function: object, attempt: Transaction) -> None:
     """Refuse a coroutine that was meant to run inside a blocking transaction, which would end before it starts.
 
     A plain function may return any other coroutine, for its caller to await after the commit.
     """
     arguments = inspect.getcoroutinelocals(coroutine).values()
-    if inspect.iscoroutinefunction(function) or any(one is attempt for one in arguments):
+    if inspect.iscoroutinefunction(function) or any(passes_transaction(one, attempt) for one in arguments):
         coroutine.close()
         raise InvalidArgument(
             "function: a blocking `run` cannot await it, so nothing was written. Define it without `async`, or await "

@@ -278,7 +278,16 @@ def test_a_blocking_run_refuses_a_function_that_it_would_have_to_await(plain):
         transaction["a"] = b"2"
         return write(transaction)
 
-    for function in (write, wrapper):
+    async def decorated(*given, **named):
+        await write(*given, **named)
+
+    for function in (
+        write,
+        wrapper,
+        lambda transaction: decorated(transaction.json),
+        lambda transaction: decorated(transaction=transaction),
+        lambda transaction: write(transaction.json),
+    ):
         with pytest.raises(InvalidArgument, match=r"store\.aio\.run.*coordinator\.kv\.aio\.run"):
             plain.run(function)
     assert "a" not in plain
