@@ -29,7 +29,8 @@ def checked_members(table: dict[str, Any], flags: dict[str, Any]) -> Iterator[Se
     chosen = flags["member_id"] or table.get("id")
     everyone = sorted(member_tables(table.get("members", {})) | flags["members"])
     for id in everyone if chosen is None and everyone else [chosen]:
-        settings = parse_settings(table, **flags | {"member_id": id})
+        own_flags: dict[str, Any] = flags | {"member_id": id}
+        settings = parse_settings(table, **own_flags)
         check_group(settings)
         check_listeners(settings)
         Credentials(settings.config)  # reads the secret and the certificates
