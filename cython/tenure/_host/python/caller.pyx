@@ -4,6 +4,7 @@ After a cancellation or a timeout, a submission that has started continues. One 
 """
 
 cimport cython
+from cpython.exc cimport PyErr_SetObject
 from libc.stdint cimport int64_t
 
 from tenure._core.compiled cimport clock_monotonic_ns
@@ -143,8 +144,13 @@ cdef class AwaitedCall:
             return self.answer
         check_answered(self.answer)
         if self.call is None:
-            raise StopIteration(self.caller.written(self.data, self.answer.outcome, self.result))
-        raise StopIteration(self.caller.in_time(self.call, self.answer.outcome))
+            result = self.caller.written(self.data, self.answer.outcome, self.result)
+        else:
+            result = self.caller.in_time(self.call, self.answer.outcome)
+        # `raise StopIteration(result)` would build a traceback for each call. The bare form only returns from `__next__`,
+        # and leaves the exception that is set.
+        PyErr_SetObject(StopIteration, StopIteration(result))
+        raise StopIteration
 
     def send(self, value):
         return next(self)
