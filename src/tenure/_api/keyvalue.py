@@ -69,7 +69,8 @@ class KeyValue(
 
     transactions: Transactions
     _find_aio: Callable[[], AsyncKeyValue | None] | None = None
-    _kept_json: JsonValues | None = None  # only a shared store sets it
+    _kept_aio: AsyncKeyValue | None = None  # only a shared store sets these two
+    _kept_json: JsonValues | None = None
 
     def __init__(self, coordinator: Groups | Backend | BackendSource, machine: KeyValueMachine | None) -> None:
         self._groups = groups = groups_of(coordinator, machine)
@@ -126,6 +127,8 @@ class KeyValue(
 
         If your program has replaced tenure's Raft engine by its own, that engine needs an `aio` attribute.
         """
+        if (kept := self._kept_aio) is not None:
+            return kept
         if self._find_aio is None:
             for backend in self._groups.backends:
                 backend.check_async()

@@ -6,6 +6,7 @@ would delay the closing of a forgotten plain store, but a forgotten shared store
 
 from __future__ import annotations
 
+import weakref
 from typing import TYPE_CHECKING
 
 from tenure._api.json_values import JsonValues
@@ -13,7 +14,6 @@ from tenure.store import Store
 
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
-    from tenure._api.keyvalue import AsyncKeyValue
 
 __all__ = ["AttachedStore"]
 
@@ -21,11 +21,10 @@ __all__ = ["AttachedStore"]
 class AttachedStore(Store):
     """The kept objects reach the member through the store's backend, so they follow a fork and a takeover."""
 
-    _kept_aio: AsyncKeyValue | None = None  # `aio` returns the same object for as long as that lives
-
     def _own(self, backend: Backend) -> None:
         super()._own(backend)
-        self._kept_aio, self._kept_json = self.aio, JsonValues(self)
+        self._kept_aio, self._kept_json = self._new_aio(), JsonValues(self)
+        self._find_aio = weakref.ref(self._kept_aio)
 
     def _end_companions(self) -> None:
         self._kept_aio = self._kept_json = None  # so that a closed store and its descriptors need no garbage collection
