@@ -54,7 +54,7 @@ PEER_HEADLINES = (  # the rows and the peers that the README shows
     ("Redis `SET` by 50 clients", PEER_NAMES["Redis"]),
     ("durable writes by one thread", "cowsql's raft"),
     ("durable writes by 64 tasks", "hashicorp/raft"),
-    ("ReadIndex by 64 tasks", "hashicorp/raft"),
+    ("ReadIndex by 64 tasks", "cowsql's raft"),
 )
 
 
@@ -90,7 +90,7 @@ def headline_rows() -> Iterator[tuple[str, ...]]:
     yield with_reference("a lease read, which is the check alone", HEADLINE)
     yield alone("`get` on the leader: that check and the lookup", "kv.get(), live leader")
     yield alone("`get` on a follower, which by default asks the leader", "kv.get(), follower, p50")
-    yield with_reference('`get` on a follower with `reads="everywhere"`', "kv.get(), follower with a grant")
+    yield with_reference('`get` on a follower with `Config(reads="everywhere")`', "kv.get(), follower with a grant")
     yield compared(
         "a Lua script that only reads, with a delay of 1 ms each way between members",
         script,
