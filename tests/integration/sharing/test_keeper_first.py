@@ -84,8 +84,8 @@ def test_h53_the_keeper_waits_for_the_next_worker_until(worker, directory, tmp_p
     first = worker(SERVER)
     if ending == "time":
         (tmp_path / "sitecustomize.py").write_text(
-            "import signal, time\nclock = time.monotonic\n"
-            f"time.monotonic = lambda: clock() + 3600 * __import__('os').path.exists({str(tmp_path / 'later')!r})\n"
+            f"import os, time\nclock, later = time.clock_gettime, {str(tmp_path / 'later')!r}\n"
+            "time.clock_gettime = lambda c: clock(c) + 3600 * (c == time.CLOCK_MONOTONIC and os.path.exists(later))\n"
         )
         first.do(f"sys.path.insert(0, {str(tmp_path)!r})")
     keeper = first.do(OPEN)
