@@ -294,9 +294,12 @@ def test_a_blocking_run_refuses_a_function_that_it_would_have_to_await(plain):
 
 
 def test_a_plain_function_may_return_a_coroutine_for_after_the_commit(plain):
+    async def notify():
+        return "notified"
+
     def write(transaction):
         transaction["a"] = b"1"
-        return asyncio.sleep(0, "notified")
+        return notify()
 
     assert (asyncio.run(plain.run(write)), plain["a"]) == ("notified", b"1")
 

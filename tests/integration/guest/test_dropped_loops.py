@@ -14,7 +14,7 @@ from tests.integration.store.ways import WAYS
 import tenure
 from tenure.replicated import Replicated, command
 
-pytestmark = [pytest.mark.system, pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning")]
+pytestmark = pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning")
 
 
 @pytest.fixture(scope="module", params=WAYS)

@@ -14,8 +14,6 @@ from tests.integration.store.ways import WAYS
 from tenure._process.background import background
 from tenure.errors import OutcomeUnknown, Timeout
 
-pytestmark = pytest.mark.system
-
 
 @pytest.mark.parametrize("way", WAYS)
 def test_reads_and_writes_succeed(tmp_path, way):
