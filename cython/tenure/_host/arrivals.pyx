@@ -7,14 +7,15 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._core.compiled cimport clock_monotonic_ns, clock_now_ns
+from tenure._core.evaluation cimport Builds
 from tenure._host.group.compiled cimport (
     DATA_HASHES, DATA_READS, divergence_agrees, divergence_group, member_fail, member_receive, member_reconnected,
     member_watch_lease, shared_reads_arrived, shared_reads_group, timekeeper_catch_up,
 )
 from tenure._host.machines.compiled cimport DATA_HUNG, hung_apply_reported
 from tenure._host.peers.compiled cimport (
-    DATA_IDENTITY, Greeting, PeerInfo, identity_assigned, identity_refused, links_data, links_greet, peer_info_greeted,
-    peer_info_of, peer_info_reached, peer_info_refused, peer_info_refutes, peer_info_shares_group,
+    DATA_IDENTITY, Greeting, PeerInfo, identity_assigned, identity_refused, links_data, links_greet, peer_info_builds,
+    peer_info_greeted, peer_info_of, peer_info_reached, peer_info_refused, peer_info_refutes, peer_info_shares_group,
 )
 from tenure._host.requests.compiled cimport (
     Replica, forwarder_answer, forwarder_answers_lost, forwarder_commands_lost, peer_requests_cancel, peer_requests_data,
@@ -130,10 +131,25 @@ cdef void connected(void* context, uint64_t peer) noexcept nogil:
         host.fronts[i].reached(host.fronts[i].self, peer)
 
 
+cdef void note_builds(Host* host) noexcept nogil:
+    """Tell each group's evaluator which kinds of store changes the members can apply.
+
+    The members may run different versions (builds) of tenure, and an older version may know fewer kinds.
+    """
+    cdef Builds builds
+    cdef size_t i
+    peer_info_builds(&host.peer_infos, own_member(host), &builds)
+    builds.trial_ms = host.config.trial_ns // 1000000
+    for i in range(host.replicas.size):
+        if host.replicas.data[i].evaluator != NULL:
+            host.replicas.data[i].evaluator.builds = builds
+
+
 cdef void greeted(Host* host, uint64_t by, const char* bytes, uint32_t size, bint stranger) noexcept nogil:
     cdef Member* m = own_member(host)
     if not peer_info_greeted(&host.peer_infos, m, by, bytes, size, stranger):
         return
+    note_builds(host)       # a new group's first write fixes its level, and may come before the next tick
     links_data(
         &host.peer_links, by, bytes + sizeof(Greeting), size - <uint32_t>sizeof(Greeting),
         peer_info_shares_group(&host.peer_infos, m, by))

@@ -27,7 +27,6 @@ from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed
 
 from tenure._core.compiled cimport clock_monotonic_ns, clock_now_ns, loop_wakeup_arm, loop_wakeup_disarm, queue_size
-from tenure._core.evaluation cimport Builds
 from tenure._core.posix cimport epoll_event, epoll_wait
 from tenure._host.group.compiled cimport (
     divergence_tick, health_tick, health_try_read, member_due_ns, member_fail, member_fail_on_disk, member_members_changed,
@@ -35,8 +34,7 @@ from tenure._host.group.compiled cimport (
     shared_reads_due_ns, timekeeper_tick,
 )
 from tenure._host.peers.compiled cimport (
-    greeting_is_due, group_sync_tick, identity_done, identity_step, links_due_ns, links_follow, links_tick, peer_info_builds,
-    peer_info_tick,
+    greeting_is_due, group_sync_tick, identity_done, identity_step, links_due_ns, links_follow, links_tick, peer_info_tick,
 )
 from tenure._host.requests.compiled cimport (
     Replica, evaluator_busy, evaluator_due_ns, evaluator_end, evaluator_gathers_until_ns, evaluator_step, evaluator_tick,
@@ -189,20 +187,6 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
     r.awake = (
         r.awake or raft_has_ready(m.raft) or forwarder_due_ns(r.forwarder) <= monotonic_ns
         or (r.evaluator != NULL and evaluator_busy(r.evaluator)))
-
-
-cdef void note_builds(Host* host) noexcept nogil:
-    """Tell each group's evaluator which kinds of store changes the members can apply.
-
-    The members may run different versions (builds) of tenure, and an older version may know fewer kinds.
-    """
-    cdef Builds builds
-    cdef size_t i
-    peer_info_builds(&host.peer_infos, own_member(host), &builds)
-    builds.trial_ms = host.config.trial_ns // 1000000
-    for i in range(host.replicas.size):
-        if host.replicas.data[i].evaluator != NULL:
-            host.replicas.data[i].evaluator.builds = builds
 
 
 cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:

@@ -67,6 +67,12 @@ def test_a_new_group_begins_at_its_founders_level_and_keeps_it(clusters):
     assert write_and_see_new_kind(made)
 
 
+def test_a_write_before_the_leaders_next_tick_begins_no_trial(clusters):
+    """Fails when the leader notes the builds of its founders only at a tick."""
+    config = dataclasses.replace(STABLE, tick_s=1.0, heartbeat_s=1.0)
+    assert write_and_see_new_kind(clusters(3, machine=KeyValueMachine, config=config))
+
+
 def test_the_trial_of_an_upgrade_goes_on_through_restarts(clusters):
     """Fails when each process begins the trial anew, or when a member could no longer go back during it."""
     made = upgraded(clusters, 1.5)
