@@ -9,7 +9,7 @@ import weakref
 import pytest
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, collect_garbage, wait_until
-from tests.integration.store.ways import WAYS
+from tests.integration.store.ways import WAYS, empty_memory
 
 import tenure
 from tenure.replicated import Replicated, command
@@ -68,7 +68,7 @@ def test_a_task_that_holds_a_lock_is_not_collected(make):
         collect_garbage()
         assert find_task() is not None
 
-    with tenure.open("memory://") as store:
+    with empty_memory() as store:
         asyncio.run(main())
 
 
@@ -76,7 +76,7 @@ def test_a_callback_of_settings():
     async def request():
         tenure.feed_of(flags).on_change(lambda before, after: seen.append(after.beta))
 
-    with tenure.open("memory://") as store:
+    with empty_memory() as store:
         flags, seen = store.settings("flags/", dataclasses.make_dataclass("Flags", [("beta", bool, False)])), []
         check_that_its_loop_is_freed(request)
         store.json["flags/beta"] = True

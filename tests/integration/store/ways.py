@@ -14,6 +14,8 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import Worker, keepers
 
 import tenure
+from tenure._memory.backend import PlainGroup
+from tenure._process.forks import PerProcess
 from tenure.coordinator import ShardedCoordinator
 from tenure.testing import Sandbox
 
@@ -77,6 +79,12 @@ def shared_postgresql(folder):
     wait_until(lambda: not keepers(store._backend._link.directory.path))
 
 
+def empty_memory():
+    """All stores at `memory://` share the data of their process, which other tests have written to."""
+    with mock.patch("tenure._memory.store.own_group", PerProcess(PlainGroup).get):
+        return tenure.open("memory://")
+
+
 def plain_sandbox():
     """The sandbox of an installation without the compiled core."""
     with mock.patch("tenure.testing._sandbox.has_compiled_core", return_value=False):
@@ -101,6 +109,6 @@ WAYS = {
     "shared postgresql": Way(shared_postgresql, {}),
     "sandbox": Way(lambda folder: Sandbox().store, {}, starts_runs=False),
     "plain sandbox": Way(lambda folder: plain_sandbox().store, {}, starts_runs=False),
-    "memory": Way(lambda folder: tenure.open("memory://"), {}),
+    "memory": Way(lambda folder: empty_memory(), {}),
     "groups": Way(groups, NEEDS_ONE_GROUP),
 }
