@@ -1,4 +1,4 @@
-"""This build reads what release fb06f1ce was the first to store, and the same from ad8c931b, which added no format.
+"""This build reads what release fb06f1ce was the first to store, and the same from later releases that added no format.
 
 Each sample has the mark of how far a log was synced, a directory that `tenure recover` has salvaged, calls that carry
 checks of answers, local attributes, and the layouts of pydantic and attrs. Each of its processes was killed. Its
@@ -45,7 +45,7 @@ class Doubling(Counter):
     step = 2
 
 
-@pytest.fixture(params=["fb06f1ce", "ad8c931b"])
+@pytest.fixture(params=["fb06f1ce", "ad8c931b", "0cf2017e"])
 def sample(request, tmp_path):
     return Sample(request.param, tmp_path)
 
