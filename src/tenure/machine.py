@@ -19,6 +19,10 @@ __all__ = ["Answer", "CheckedMachine", "Command", "HashedMachine", "SnapshotMach
 
 Answer: TypeAlias = "bytes | Refused | None"
 
+# Do not add, remove or edit methods of the classes in `__all__`, not even a docstring or the name of a local variable.
+# A member stores a fingerprint of its machine's code, which includes the methods of every base class. After an edit,
+# users' subclasses would count as changed code when they upgrade tenure. See `engine/_runtime/fingerprint.py`.
+
 
 @dataclass(slots=True)
 class Command:

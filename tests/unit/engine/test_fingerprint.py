@@ -9,7 +9,9 @@ import types
 
 import pytest
 
+from tenure import machine
 from tenure.engine._runtime.fingerprint import Reach
+from tenure.replicated._local import local_names
 
 RULES = """
 FEE = 3
@@ -115,3 +117,47 @@ def test_processes_agree_whatever_their_hash_seed_folder_and_way_of_starting(tmp
         environment = os.environ | {"PYTHONHASHSEED": str(seed)}
         printed.add(subprocess.check_output([sys.executable, *start], cwd=folder, env=environment))
     assert len(printed) == 1
+
+
+SUBCLASS = """
+from tenure.machine import {base}
+
+class Shop({base}):
+    def __init__(self): self.sold = 0
+    def apply(self, batch): return [None] * len(batch)
+"""
+REPLICATED_CLASS = """
+from tenure.errors import Refused
+from tenure.replicated import command, local
+
+class SoldOut(Refused): pass
+
+@local("listeners")
+class Shop:
+    listeners = ()
+    @command(raises=KeyError)
+    def sell(self): raise SoldOut("nothing is left")
+"""
+PROGRAMS = {
+    **{name: SUBCLASS.format(base=name) for name in machine.__all__ if isinstance(getattr(machine, name), type)},
+    "replicated": REPLICATED_CLASS,
+}
+# As release 0cf2017e computes them. They include code from `typing` and `dataclasses`, which any update of Python may
+# change. To move to another version of Python, compute them again with that release, and never with the current code.
+RECORDED_ON = (3, 11, 7)
+RECORDED = {
+    "CheckedMachine": 0xC6B7800DA48BC6C2,
+    "Command": 0xDE5073E001F0151A,
+    "HashedMachine": 0x57F3AAD8172B2974,
+    "SnapshotMachine": 0x9D088A04AAD1E513,
+    "StateMachine": 0x63C8CE1AE58CBE81,
+    "replicated": 0x6DC1FB2E3D8965F1,
+}
+
+
+@pytest.mark.skipif(sys.version_info[:3] != RECORDED_ON, reason="the fingerprints were recorded on another Python")
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_a_class_that_builds_on_ours_keeps_its_fingerprint_across_releases(monkeypatch, name):
+    monkeypatch.setitem(sys.modules, "shop_program", module := types.ModuleType("shop_program"))
+    exec(PROGRAMS[name], vars(module))
+    assert Reach(module.Shop(), lambda cls: local_names(cls, module.Shop)).fingerprint == RECORDED[name]
