@@ -24,7 +24,7 @@ def completed(docstring: str, original: str) -> str:
 
 def complete_docstrings(target: type, *originals: type) -> None:
     """Complete those methods of `target` and its bases that refer to one of the classes `originals`."""
-    classes = {one.__name__: one for one in originals}
+    classes = {original.__name__: original for original in originals}
     for owner in target.__mro__:
         for method in filter(inspect.isfunction, vars(owner).values()):
             docstring = method.__doc__ or ""  # `python -OO` removes docstrings

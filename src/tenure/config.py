@@ -292,20 +292,20 @@ class Config:
                     continue
                 if isinstance(value, timedelta):
                     object.__setattr__(self, field.name, value := value.total_seconds())
-                number = isinstance(value, int | float) and not isinstance(value, bool)
-                if not number or not 0 < value < math.inf:
+                is_number = isinstance(value, int | float) and not isinstance(value, bool)
+                if not is_number or not 0 < value < math.inf:
                     raise refuse(field.name, f"{value!r} is not a positive number of seconds")
                 if value > MAX_SECONDS:
                     raise refuse(field.name, f"{value!r} is more than {MAX_SECONDS:g} seconds")
             elif field.name.startswith("max_") or field.name == "segment_bytes":
                 if value is None and field.default is None:
                     continue
-                whole = isinstance(value, int) and not isinstance(value, bool)
-                if not whole or value < 1:
+                is_integer = isinstance(value, int) and not isinstance(value, bool)
+                if not is_integer or value < 1:
                     raise refuse(field.name, f"{value!r} is not a positive whole number")
-                most = LIMITS.get(field.name, MAX_WHOLE)
-                if value > most:
-                    raise refuse(field.name, f"{value!r} is more than {most}")
+                maximum = LIMITS.get(field.name, MAX_WHOLE)
+                if value > maximum:
+                    raise refuse(field.name, f"{value!r} is more than {maximum}")
         for name in ("snapshot_every", "skip_failing_up_to"):
             count = getattr(self, name)
             if not isinstance(count, int) or isinstance(count, bool) or not 0 <= count <= MAX_WHOLE:
@@ -335,10 +335,10 @@ class Config:
             raise refuse("election_timeout_s", "must be longer than heartbeat_s")
         if self.promise_s is None:
             return
-        asked = round(self.promise_s * NS)
-        if asked >= self.election_ticks * self.tick_ns:
+        promise_ns = round(self.promise_s * NS)
+        if promise_ns >= self.election_ticks * self.tick_ns:
             raise refuse("promise_s", "must be shorter than election_timeout_s, or failover waits for it")
-        if asked > MAX_PROMISE_NS:
+        if promise_ns > MAX_PROMISE_NS:
             raise refuse("promise_s", f"must be at most {MAX_PROMISE_NS // NS} s")
 
     def _whole_ticks(self, field: str, seconds: float) -> None:
@@ -366,12 +366,12 @@ class Config:
     def _check_eviction(self) -> None:
         if self.eviction_policy not in EVICTION_POLICIES:
             raise refuse("eviction_policy", f"{self.eviction_policy!r} is none of {', '.join(EVICTION_POLICIES)}")
-        given: object = self.evictable_databases
-        if not isinstance(given, tuple | list | set | frozenset) or not all(
-            type(one) is int and 0 <= one < CLIENT_DATABASES for one in given
+        databases: object = self.evictable_databases
+        if not isinstance(databases, tuple | list | set | frozenset) or not all(
+            type(database) is int and 0 <= database < CLIENT_DATABASES for database in databases
         ):
-            raise refuse("evictable_databases", f"{given!r} is not a list of numbers from 0 to 15, such as [1]")
-        object.__setattr__(self, "evictable_databases", tuple(sorted(set(given))))
+            raise refuse("evictable_databases", f"{databases!r} is not a list of numbers from 0 to 15, such as [1]")
+        object.__setattr__(self, "evictable_databases", tuple(sorted(set(databases))))
 
     def _check_files(self) -> None:
         for field in CREDENTIAL_FILES:

@@ -69,7 +69,7 @@ class State:
         if expiry_ms != NEVER:
             heapq.heappush(self._expiries, (expiry_ms, database, key))
             if len(self._expiries) > 2 * sum(map(len, self.databases)):  # each renewal leaves an outdated entry
-                self._expiries = sorted({one for one in self._expiries if self._is_current(*one)})
+                self._expiries = sorted({entry for entry in self._expiries if self._is_current(*entry)})
 
     def set_expiry(self, database: int, key: bytes, expiry_ms: int) -> None:
         """Change when an existing key expires."""
@@ -145,6 +145,6 @@ class Pinned:
         self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
     ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
         """See `PinnedState`."""
-        keys = [self._keys[at] for at in self._positions(first, end)[:: -1 if backwards else 1][: most + 1]]
+        keys = [self._keys[index] for index in self._positions(first, end)[:: -1 if backwards else 1][: most + 1]]
         bound = None if len(keys) <= most else keys[most] + b"\0" * backwards
         return [(key, self._items[key].value) for key in keys[:most]], bound
