@@ -1,8 +1,8 @@
-"""Completes the docstrings of calls that repeat another call, such as those for asyncio.
+"""Completes the docstrings of methods that mirror another method, such as the asyncio variants.
 
-Such a docstring says what the call does, which editors show, and ends with "See `Class.method`." For `help()`, that
-sentence is replaced by the other docstring's details: all but its first paragraph. For the site, `docs/signatures.py`
-makes it a link. Only docstrings change, so no call becomes slower.
+Such a docstring has its own summary, which editors show, and ends with "See `Class.method`." For `help()`, that
+sentence is replaced with everything after the first paragraph of the other docstring. In the manual,
+`docs/signatures.py` turns it into a link. The methods are not wrapped, so calls are no slower.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ def completed(docstring: str, original: str) -> str:
 
 
 def complete_docstrings(target: type, *originals: type) -> None:
-    """Complete those methods of `target` and its bases that refer to one of the classes `originals`."""
+    """Complete the method docstrings of `target` and its bases that refer to a class in `originals`."""
     classes = {original.__name__: original for original in originals}
     for owner in target.__mro__:
         for method in filter(inspect.isfunction, vars(owner).values()):

@@ -1,6 +1,6 @@
-"""What this installation has: the compiled core, and the headers of the C interface.
+"""Detects the compiled core and locates the headers of the C interface.
 
-The wheel for systems other than Linux has only the client.
+On systems other than Linux, the wheel contains only the client.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ NO_CORE = (
 
 
 def has_compiled_core() -> bool:
-    """Whether the compiled modules are installed. None of them is loaded."""
+    """Return whether the compiled modules are installed, without loading them."""
     try:
         return find_spec("tenure._store.compiled") is not None
     except ModuleNotFoundError:
@@ -27,16 +27,16 @@ def has_compiled_core() -> bool:
 
 
 def require_compiled_core() -> None:
-    """Raise an `ImportError` that says how to get a member, if this installation cannot run one."""
+    """Raise `ImportError` with installation advice if the compiled core is missing."""
     if not has_compiled_core():
         raise ImportError(NO_CORE, name="tenure._core")
 
 
 def get_include() -> str:
-    """Return the folder in which `tenure/capi.hpp` and `tenure/capi.pxd` resolve, for a compiler's `-I`.
+    """Return the include directory for `tenure/capi.hpp` and `tenure/capi.pxd`, to pass to a compiler's `-I`.
 
     Raises:
-        FileNotFoundError: this installation has no C interface, like the wheel for systems other than Linux.
+        FileNotFoundError: this installation has no C interface, as on systems other than Linux.
     """
     package = Path(__file__).resolve().parent
     for folder in (package.parent, package.parent.parent / "cython"):  # the second is for an editable installation

@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 
 __all__ = ["CREDENTIAL_FILES", "Config", "UnsafeConfigWarning", "check_listen_address"]
 
-Duration: TypeAlias = "float | timedelta"  # of a call; a number is in seconds
+Duration: TypeAlias = "float | timedelta"  # numbers are in seconds
 
 NS = 1_000_000_000
-GRANTS_WANTED_S = 10  # for which a follower asks for grants, after a read that it could not answer itself
+GRANTS_WANTED_S = 10  # how long a follower keeps requesting grants after a read that it could not serve locally
 MAX_PROMISE_NS = 10 * NS  # the longest promise that a member makes, whatever its leader asks for
 MAX_RATE_DENOMINATOR = 1000
 # Upper bounds that keep the compiled host's integers from overflowing.
@@ -35,7 +35,7 @@ MAX_TICKS = 1 << 29
 MAX_BUSY_POLL_S = 0.001
 MAX_WHOLE = 1 << 62
 MAX_COUNT = (1 << 31) - 1
-MAX_FRAME_BYTES = (1 << 32) - 1  # the length on the wire has 32 bits
+MAX_FRAME_BYTES = (1 << 32) - 1  # the frame header has a 32-bit length field
 STREAM_BYTES = 256 << 20
 USUAL_FRAME_BYTES = 40 << 20
 FORMER_FRAME_BYTES = 16 << 20  # the default of the first release
@@ -62,11 +62,11 @@ CREDENTIAL_FILES = ("secret_file", "certificate_file", "key_file", "authority_fi
 
 
 class UnsafeConfigWarning(UserWarning):
-    """A setting that gives up a guarantee; meant for tests."""
+    """Warns that a setting weakens a guarantee and should only be used in tests."""
 
 
 class UsualValue(int):
-    """A default that can be told from the same number, given by the user."""
+    """Marks a default value, to distinguish it from the same number set explicitly by the user."""
 
     __slots__ = ()
 
@@ -75,12 +75,12 @@ USUAL_SNAPSHOT_EVERY = UsualValue(10_000)
 
 
 def refuse(field: str, why: str) -> InvalidArgument:
-    """The error for a bad value of `field`."""
+    """Return an `InvalidArgument` error for `field`."""
     return InvalidArgument(f"{field}: {why}", field=field)
 
 
 def check_seconds(field: str, given: Any) -> None:
-    """Refuse an argument that is not a number of seconds, and say how to make it one."""
+    """Raise `InvalidArgument` unless `given` is a number of seconds."""
     try:
         if not math.isnan(given):
             return
@@ -99,7 +99,7 @@ def as_seconds(field: str, given: Duration) -> float:
 
 
 def timeout_seconds(timeout: Duration | None) -> float | None:
-    """Return a call's `timeout` as engines and backends take it."""
+    """Convert a call's `timeout` to seconds, passing None through."""
     return None if timeout is None else as_seconds("timeout", timeout)
 
 
@@ -229,7 +229,7 @@ class Config:
             false.
 
     Raises:
-        InvalidArgument: a setting has no valid value; the message and `details["field"]` name the setting.
+        InvalidArgument: a setting is invalid. The message and `details["field"]` name the setting.
     """
 
     tick_s: float = 0.01
@@ -431,7 +431,7 @@ class Config:
         return STREAM_BYTES if self.max_memory_bytes is None else min(STREAM_BYTES, self.max_memory_bytes // 4)
 
     def options(self) -> dict[str, Any]:
-        """The settings by the names that the compiled host knows."""
+        """Return the settings under the names that the compiled host uses."""
         return {
             "election_ticks": self.election_ticks,
             "heartbeat_ticks": self.heartbeat_ticks,
@@ -440,7 +440,7 @@ class Config:
             "rate_numerator": self.clock_rate_bound.numerator,
             "rate_denominator": self.clock_rate_bound.denominator,
             "max_message_bytes": self.max_message_bytes,
-            # The rest of a frame is for headers and the key. Released builds took values of this size.
+            # The rest of a frame is reserved for headers and the key. Earlier releases accepted values this large.
             "max_unit_bytes": min(self.max_unit_bytes, self.max_frame_bytes - min(1 << 16, self.max_frame_bytes // 2)),
             "max_inflight_messages": self.max_inflight_messages,
             "max_inflight_bytes": self.max_inflight_bytes,
@@ -465,7 +465,7 @@ class Config:
 
 
 def checked_config(given: object) -> Config:
-    """Return the argument `config`, or the default settings for None."""
+    """Validate and return a `config` argument. Return the default settings if it is None."""
     if given is None:
         return Config()
     if not isinstance(given, Config):

@@ -1,11 +1,11 @@
-"""The errors that tenure raises, all below `TenureError`. docs/errors.md lists them with their remedies.
+"""tenure's exceptions, which all derive from `TenureError`. docs/errors.md explains how to handle each.
 
 Each class has a `code`, a short name that never changes, and `retryable`, which says whether the same call may succeed
 later. Its attributes carry what a program needs, such as the leader to ask or the damaged file. Every error survives
 pickling.
 
-A call that raises `Refused` had no effect. One that raises `OutcomeUnknown` may have had one; so may a write that was
-under way when its member failed or was closed. A `StorageError` ends the member that reported it.
+A call that raises `Refused` had no effect. A call that raises `OutcomeUnknown` may have taken effect, as may a write
+that was in progress when its member failed or was closed. A `StorageError` stops the member that reported it.
 
 The first paragraph of a docstring says what happened, and the rest what to do: `make reference` copies both.
 """

@@ -1,4 +1,4 @@
-"""`Store`: the calls of `KeyValue` over a backend that it owns, and how both end.
+"""`Store`: a `KeyValue` that owns its backend and can be closed.
 
 This module loads no compiled code, because `tenure.connect` returns a `Store` too.
 """
@@ -29,33 +29,36 @@ if TYPE_CHECKING:
 
         @property
         def state_machine(self) -> KeyValueMachine:
-            """The keys and values of this member. Read from them after a fence."""
+            """This member's keys and values. Take a read fence before reading them."""
 
 
 __all__ = ["Store", "WithoutMember"]
 
 
 class Store(KeyValue):
-    """A group's key-value store, as `tenure.open` and `tenure.connect` return it. Close it, or use it in `with`.
+    """The key-value store returned by `tenure.open` and `tenure.connect`. Close it, or use it in a `with` block.
 
-    Every call of `KeyValue` is here, and `aio` has the same calls to be awaited.
+    A store has all the methods of `KeyValue`. Their asyncio versions are available through `aio`.
 
     Attributes:
-        engine: the member, a `NativeEngine`: its status, its group, leadership. A connection has none.
-        coordinator: commands and fences, for code that reads the state machine directly. Only a store whose member is
-            not shared has one.
+        engine: the member's `NativeEngine`, for status, membership and leadership. Not available on a connection.
+        coordinator: provides commands and read fences, for code that reads the state machine directly. Only available
+            if the store has its own, unshared member.
 
-    When `tenure.open` opens a failed member again, both attributes are replaced.
+    Both attributes are replaced when a store from `tenure.open` reopens a failed member.
     """
 
     engine: _StoreEngine
     coordinator: Coordinator
     # `tenure.open` sets these two.
-    _before_close: Callable[[], None] | None = None  # ends what uses the member; it may be called repeatedly
-    _lasting_handle: Callable[[], ReadHandle] | None = None  # follows a member that is opened again
+    _before_close: Callable[[], None] | None = None  # stops whatever depends on the member; idempotent
+    _lasting_handle: Callable[[], ReadHandle] | None = None  # its handles stay valid when the member is reopened
 
     def __init__(self, engine: NativeEngine) -> None:
-        """Own `engine`, whose state machine is a `KeyValueMachine`. This is for more than `tenure.open` offers."""
+        """Take ownership of `engine`, whose state machine must be a `KeyValueMachine`.
+
+        Use this constructor only if you need more control than `tenure.open` offers.
+        """
         from tenure._store.machine import KeyValueMachine
         from tenure.coordinator.coordinator import Coordinator
 
@@ -67,40 +70,43 @@ class Store(KeyValue):
         self._own(self.coordinator._backend_over(machine))
 
     def _own(self, backend: Backend) -> None:
-        """The constructor of each way ends here."""
+        """Take ownership of `backend`. Every kind of store calls this from its constructor."""
         self._backend = backend
         super().__init__(backend, None)
 
     @property
     def holder_pid(self) -> int:
-        """The id of the process that holds the member. In a shared store it may be another process, and may change."""
+        """The id of the process that runs the member.
+
+        For a shared store, this can be another process and can change.
+        """
         return os.getpid()
 
     def of(self, key: Key) -> KeyValue:
         """Return the store of the group that owns `key`. With one group, that is this store.
 
-        With several groups, snapshots, watches, settings and schedules need it. Its calls raise `SpansGroups` for the
-        keys, locks and limits of other groups. See docs/groups.md.
+        If there are several groups, you must use this method for snapshots, watches, settings and schedules. The
+        returned store raises `SpansGroups` for keys, locks and limits that belong to other groups. See docs/groups.md.
 
         Args:
             key: text or bytes, usually only a `{tag}`.
         """
-        key_bytes(key)  # so that a wrong argument shows with one group, too
+        key_bytes(key)  # reject an invalid key even if there is only one group
         return self
 
     def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
-        """Close the store: end its schedules, limits and locks, and then its member or its connections.
+        """Close the store: shut down its schedules, rate limits and locks, and then its member or connections.
 
-        Later calls raise `Closed`, but `close` may be repeated. The member of a shared store ends only in the process
-        that holds it, and another process takes over.
+        Later calls raise `Closed`, but calling `close` again is harmless. The member of a shared store stops only if
+        this process runs it, in which case another process takes over.
 
         Args:
-            graceful: whether scheduled runs and accepted writes may finish, and a leader hands leadership over.
-            timeout: seconds for the scheduled runs, again for the locks, and again for the member; None: the usual
-                limit of each.
+            graceful: whether to let scheduled runs and accepted writes finish, and to transfer leadership first.
+            timeout: seconds to wait for each of three stages: scheduled runs, locks and the member. If None, each stage
+                uses its default.
 
         Raises:
-            Timeout: the member has not stopped yet, because its disk does not respond.
+            Timeout: the member has not stopped yet, because its disk is not responding.
         """
         timeout_s = None if timeout is None else min(as_seconds("timeout", timeout), MAX_SECONDS)
         try:
@@ -110,12 +116,12 @@ class Store(KeyValue):
             self._backend.close(graceful=graceful, timeout=timeout_s)
 
     def _end_companions(self) -> None:
-        """They end first, so that the next process to open the directory finds the admin endpoint's port free."""
+        """Run the pre-close hook, so that the admin port is free by the time another process opens the directory."""
         if self._before_close is not None:
             self._before_close()
 
     def _read_handle(self) -> ReadHandle:
-        """The handle for `tenure_fence_from_object`."""
+        """Return the handle that `tenure_fence_from_object` uses."""
         return super()._read_handle() if self._lasting_handle is None else self._lasting_handle()
 
     def __enter__(self) -> Self:
@@ -141,7 +147,7 @@ class Store(KeyValue):
 
 
 class WithoutMember(Store):
-    """The base of the stores that have no member, and so neither `engine` nor `coordinator`."""
+    """Base class for stores that run no member, and therefore have no `engine` or `coordinator`."""
 
     _no_member: ClassVar[str]  # the error's message, with `{}` for the attribute's name
 

@@ -19,29 +19,29 @@ T = TypeVar("T")
 
 
 class Machine(Protocol):
-    """The plain store or the compiled one. A ticket names a request while it waits for a lock."""
+    """The interface to the pure-Python or compiled state machine. Tickets identify requests that wait for a lock."""
 
     def now_ms(self) -> int:
         """Return the group's time."""
 
     def advance(self, by_ms: int) -> None:
-        """Move the group's time on."""
+        """Advance the group's clock."""
 
     def catch_up(self, now_ms: int) -> dict[int, bytes]:
         """Remove what has expired. Return the answers to the requests whose wait has ended, by ticket."""
 
     def offer(self, ticket: int, request: bytes, now_ms: int) -> bytes | None:
-        """Evaluate a request, after `catch_up` for the same instant. Return the answer, or None if it waits."""
+        """Evaluate a request and return its answer, or None if it has to wait. Call `catch_up(now_ms)` first."""
 
     def forget(self, ticket: int) -> None:
-        """End the wait of a request, if it still waits."""
+        """Cancel a request if it is still waiting."""
 
 
 M = TypeVar("M", bound=Machine)
 
 
 class Group(Generic[M]):
-    """Any thread. `notifiers` has one for each pending request, which reports its answer."""
+    """A thread-safe wrapper around a `Machine`. Each pending request has a notifier that signals its answer."""
 
     def __init__(self, machine: M) -> None:
         self.machine = machine
@@ -51,7 +51,7 @@ class Group(Generic[M]):
         self._tickets = itertools.count(1)
 
     def look(self, function: Callable[[M], T]) -> T:
-        """Call `function` with the machine as it is now, while no other thread uses it."""
+        """Bring the machine up to date and call `function` with it, while holding the lock."""
 
         def caught_up() -> T:
             self._catch_up(self.machine.now_ms())
@@ -64,13 +64,13 @@ class Group(Generic[M]):
         self.look(lambda _: None)
 
     def advance(self, by_ms: int) -> None:
-        """Move the group's time on."""
+        """Advance the group's clock."""
         self.look(lambda machine: machine.advance(by_ms))
         self.catch_up()
 
     @contextmanager
     def asking(self, request: bytes) -> Iterator[int]:
-        """Yield the ticket under which `answers` has the answer, now or later."""
+        """Submit `request` and yield its ticket. The answer appears in `answers[ticket]` once it is ready."""
         ticket = next(self._tickets)
         try:
             self.notifiers[ticket] = Notifier()

@@ -1,4 +1,4 @@
-"""`State`: the databases, their version, and the journal of their changes. One thread at a time."""
+"""`State`: the databases, their version, and the journal of their changes. Not thread-safe."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 
 __all__ = ["LOCKS", "NEVER", "Item", "Pinned", "State", "keys_between"]
 
-LOCKS = DATABASES  # the database that has the locks, by name
-NEVER = 0  # in place of an expiry
+LOCKS = DATABASES  # the index of an extra database that stores locks by name
+NEVER = 0  # the `expiry_ms` of a key without a TTL
 JOURNAL_BYTES = 16 << 20
 
 
@@ -31,17 +31,17 @@ class Item(NamedTuple):
 
 
 def keys_between(items: dict[bytes, Item], first: bytes, end: bytes | None) -> list[bytes]:
-    """Return the keys with first <= key < end, in order. None is no bound."""
+    """Return the keys with first <= key < end, in order. If `end` is None, there is no upper bound."""
     return sorted(key for key in items if first <= key and (end is None or key < end))
 
 
 class State:
-    """All changes between two calls of `begin` are one atomic write, and share a version.
+    """The store's data. All changes between two calls to `begin` form one atomic write and share a version.
 
     Attributes:
         now_ms: the time of the current write.
-        journal: the latest changes of database 0, each with whether it has replaced the whole value.
-        forgotten: the cursor of the last change that has left the journal.
+        journal: recent changes to database 0, each paired with a flag that is true if it replaced the whole value.
+        forgotten: the cursor of the last change that was dropped from the journal.
     """
 
     def __init__(self) -> None:
@@ -49,21 +49,24 @@ class State:
         self.version = self.now_ms = 0
         self.journal: deque[tuple[Change, bool]] = deque()
         self.forgotten: Position = (0, WHOLE)
-        self._changes = 0  # of the current write
+        self._changes = 0  # the number of changes in the current write
         self._written_ms = 0  # the time of the last write that changed something
         self._journal_bytes = 0
-        self._expiries: list[tuple[int, int, bytes]] = []  # a heap of expiry, database and key; some are outdated
+        self._expiries: list[tuple[int, int, bytes]] = []  # a heap of (expiry, database, key); may have stale entries
 
     def begin(self, now_ms: int) -> None:
         """Begin an atomic write."""
         self.now_ms, self._changes = max(self.now_ms, now_ms), 0
 
     def written_version(self) -> int:
-        """Return the version that the current write has made; 0 if it has changed nothing."""
+        """Return the version that the current write created, or 0 if it changed nothing."""
         return self.version if self._changes else 0
 
     def put(self, database: int, key: bytes, value: bytes, expiry_ms: int, *, replaces: bool = True) -> None:
-        """Store a value. An append or a new TTL `replaces` nothing, so watchers may get only a later change."""
+        """Store a value.
+
+        Pass `replaces=False` for an append or a TTL change. Watchers may skip such a change if a later one follows.
+        """
         self._record(database, key, value, replaces=replaces)
         self.databases[database][key] = Item(value, expiry_ms, self.version)
         if expiry_ms != NEVER:
@@ -77,13 +80,13 @@ class State:
             self.put(database, key, item.value, expiry_ms, replaces=False)
 
     def drop(self, database: int, key: bytes) -> Item | None:
-        """Delete a key, and return what it had."""
+        """Delete a key and return its item, or None if it did not exist."""
         if key in self.databases[database]:
             self._record(database, key, None)
         return self.databases[database].pop(key, None)
 
     def flush(self, database: int) -> None:
-        """Delete all keys of a database. No watch continues across that."""
+        """Delete all keys in a database. Watches cannot continue past a flush."""
         self._count_change()
         self.databases[database].clear()
         if database == 0:
@@ -104,7 +107,7 @@ class State:
     def _count_change(self) -> None:
         if self._changes == 0:
             self.version += 1
-            self._changes += self._written_ms < self.now_ms  # in a member's cursors, a new time counts as a change
+            self._changes += self._written_ms < self.now_ms  # real members count a clock update as a change too
             self._written_ms = self.now_ms
         self._changes += 1
 
@@ -120,7 +123,7 @@ class State:
 
 
 class Pinned:
-    """A `PinnedState` that is a copy of one database. Any thread."""
+    """A `PinnedState` backed by a copy of one database. Thread-safe."""
 
     def __init__(self, state: State, database: int) -> None:
         self.version = state.version

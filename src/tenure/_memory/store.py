@@ -1,4 +1,4 @@
-"""`MemoryStore`: what `tenure.open` returns for `memory://`."""
+"""`MemoryStore`: the store that `tenure.open` returns for `memory://`."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ own_group = PerProcess(new_group).get
 
 
 class MemoryStore(WithoutMember):
-    """All of them in a process have the same data. A forked child begins with none, and logs the warning again."""
+    """A store that keeps its data in memory. All instances in a process share the same data.
+
+    A forked child starts with an empty store, and logs its own warning that the data is not persisted.
+    """
 
     _no_member = NO_MEMBER
 

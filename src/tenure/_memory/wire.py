@@ -1,4 +1,4 @@
-"""Reads requests: the reverse of `_api/codec_python.py`."""
+"""Decodes the requests that `_api/codec_python.py` encodes."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ OK = "OK"
 
 
 class CommandError(Exception):
-    """A command is refused, and has changed nothing. The message is the error reply."""
+    """A command was rejected without changing anything. The message is sent as the error reply."""
 
 
 class Reader:
-    """The fields of a request, one after the other."""
+    """Reads the fields of a request in order."""
 
     def __init__(self, request: bytes) -> None:
         self.size = len(request)
@@ -22,19 +22,19 @@ class Reader:
         self._offset = 0
 
     def has_more(self) -> bool:
-        """Whether a field is left."""
+        """Whether any fields remain."""
         return self._offset < self.size
 
     def number(self) -> int:
         """Read a varint."""
-        if (number := self._request[self._offset]) < 0x80:  # most varints have one byte, and need no call
+        if (number := self._request[self._offset]) < 0x80:  # fast path: most varints are a single byte
             self._offset += 1
         else:
             number, self._offset = decode_varint(self._request, self._offset)
         return number
 
     def string(self) -> bytes:
-        """Read a size, and that many bytes."""
+        """Read a length-prefixed byte string."""
         size, start = decode_varint(self._request, self._offset)
         self._offset = end = start + size
         return self._request[start:end]

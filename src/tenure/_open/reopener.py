@@ -1,6 +1,6 @@
-"""`Reopener`: gives a store that is not shared a new member, after its own has failed for a passing reason.
+"""`Reopener`: reopens the member of an unshared store after a transient failure.
 
-It has a thread only between the failure and the new member. The holder of a shared store does this by itself.
+Its thread runs only from the failure until the member is back. Shared stores are reopened by their holder instead.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ POLL_S = 0.2
 
 
 class Reopener:
-    """Any thread. It keeps neither its store nor the member alive."""
+    """Replaces a store's failed member. Thread-safe, and does not keep the store or the member alive."""
 
     def __init__(self, store: Store, open_next: Callable[[], Store]) -> None:
-        """After a passing failure, `store` takes over the member of the store that `open_next` returns."""
+        """Watch `store`. After a transient failure, call `open_next` and move the new member into `store`."""
         self._store = weakref.ref(store)
         self._open_next = open_next
         self._close_endpoint = store._before_close
@@ -57,7 +57,7 @@ class Reopener:
         engine._on_failure(lambda: self._start("tenure-reopen", self._run))
 
     def _stop(self) -> None:
-        """Open nothing more. Waits for an attempt that is under way, so that the store closes what it has opened."""
+        """Stop reopening. Waits for any attempt in progress, so that the store also closes a newly opened member."""
         self._stopped = True
         if self._here[0]:
             with self._busy:
@@ -85,10 +85,10 @@ class Reopener:
         del store
         while cause is not None and self._here[0] and not self._step(cause):
             time.sleep(POLL_S)
-        gc.collect()  # the failed member's memory is part of a cycle
+        gc.collect()  # a reference cycle keeps the failed member's memory alive
 
     def _step(self, cause: str) -> bool:
-        """Returns whether the work is over."""
+        """Try to reopen the member if an attempt is due. Return True if no further attempts are needed."""
         with self._busy:
             store = self._store()
             if store is None or self._stopped or store.engine.state is State.CLOSED:
@@ -98,7 +98,7 @@ class Reopener:
             logger.warning("the member of %s is opened again, since it has failed (%s)", store.engine.directory, cause)
             try:
                 self._open_again(store)
-            except (TenureError, OSError, MemoryError, RuntimeError) as error:  # the last: no thread can be started
+            except (TenureError, OSError, MemoryError, RuntimeError) as error:  # RuntimeError: out of threads
                 logger.error("the member of %s cannot be opened yet: %s", store.engine.directory, error)
                 return False
             self._watch(store.engine)
