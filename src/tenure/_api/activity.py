@@ -52,8 +52,8 @@ activities: PerProcess[WeakKeyDictionary[Backend, Activity]] = PerProcess(WeakKe
 
 def activity_of(backend: Backend) -> Activity:
     """Return this process's counters for `backend`, creating them on first use."""
-    known = activities.get()
-    return known.get(backend) or known.setdefault(backend, Activity())
+    by_backend = activities.get()
+    return by_backend.get(backend) or by_backend.setdefault(backend, Activity())
 
 
 def count(tally: Tally, amount: int = 1) -> None:

@@ -75,7 +75,7 @@ class Problem(NamedTuple):
 def listed(backend: Backend, timeout_s: float | None = None) -> list[Problem]:
     """Return the problems that the processes of the group currently report."""
     reply = backend.query(holders_command(PREFIX, PREFIX[:-1] + b";"), timeout_s)
-    return [problem for one in reply if (problem := problem_of(held_from(one))) is not None]
+    return [problem for element in reply if (problem := problem_of(held_from(element))) is not None]
 
 
 def problem_of(held: Held) -> Problem | None:

@@ -52,10 +52,10 @@ class UnconfirmedState:
 
         Raises the refusal if the expiry of one of these keys is not confirmed.
         """
-        found, more = self._state.page(first, end, backwards, most, database)
-        for key, _ in found:
+        pairs, more = self._state.page(first, end, backwards, most, database)
+        for key, _ in pairs:
             self._check(key)
-        return found, more
+        return pairs, more
 
     def _check(self, key: bytes) -> None:
         if self._view.ttl_ms(key, False) is UNDECIDED:
