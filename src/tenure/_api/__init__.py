@@ -1,18 +1,18 @@
-"""The calls that a program makes on a store. This package knows `Backend`, and no engine, socket or directory.
+"""The store's API. This package depends only on `Backend`, and knows nothing of engines, sockets or directories.
 
-Terms that its modules share:
+Terms used throughout the package:
 
 - A *group* is one Raft group, and a *member* is one of its servers. A store has one group or several.
-- A *backend* (`Backend`) gives access to one group: by a member in this process, a connection, or PostgreSQL.
+- A *backend* (`Backend`) gives access to one group, through a member in this process, a connection, or PostgreSQL.
 - A *replica* is a copy of a group's data in this machine's memory. Not every backend has one. A *view* (`View`) is the
   object that reads a replica.
 - A *fence* waits until the replica shows every acknowledged write, so that the reads after it are linearizable.
-- A *lease* is the leader's right to answer such reads from memory without waiting. A *grant* is the same right of a
-  follower. Either *covers* a read that it allows.
+- A *lease* is the leader's right to answer such reads from memory without waiting. A *grant* gives a follower the same
+  right. A lease or grant *covers* the reads that it allows.
 - To *pin* a state is to keep it readable while later writes are applied. A *version* numbers these states.
 - `UNDECIDED` is the result of a read from memory that cannot be answered without waiting.
 - The *background thread* is the one thread of a process that runs tenure's own tasks. See `Background`.
 - A *notifier* (`Notifier`) wakes the threads and tasks that wait for a condition.
-- `here[0]` is true in the process that made an object, and false in a forked child.
-- A *deadline* is an instant of `now_s`. Releases are named by their commits, such as 3757888 and 01a181e4.
+- `here[0]` is true in the process that created an object, and false in a forked child.
+- A *deadline* is a time on the `now_s` clock. Releases are named by their commits, such as 3757888 and 01a181e4.
 """

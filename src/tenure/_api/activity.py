@@ -1,7 +1,7 @@
 """`Activity`: counters of cache, rate-limit and lock events, kept for the metrics of one store in this process.
 
-Any thread may count. Counting takes no lock, so a caller may be interrupted anywhere. A forked child begins at zero. A
-*backend* is a store's connection to one Raft group. A *role* is a lock that is used to elect one process.
+The counters are thread-safe and lock-free, so a caller can be interrupted at any point. A forked child starts at zero.
+A *role* is a lock that is used to elect one process.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ class Activity:
     """The event counters of one backend in this process. The counters only grow.
 
     Attributes:
-        cache_outages: outages that caches have met.
-        cache_failed_reads: reads of caches that an outage has turned into misses.
-        cache_failed_writes: writes of caches that have failed in an outage.
+        cache_outages: outages that caches have encountered.
+        cache_failed_reads: cache reads that were treated as misses because of an outage.
+        cache_failed_writes: cache writes that failed because of an outage.
         limit_refusals: requests that a rate limit has refused.
-        lock_attempts: calls that have asked the group for a lock or a role, and have ended.
-        lock_wait_us: the total time that those calls have taken.
-        lock_timeouts: those calls that timed out because another client held the lock.
-        locks_lost: locks and roles that were lost while the code inside them ran.
+        lock_attempts: completed attempts to acquire a lock or role from the group.
+        lock_wait_us: the total duration of those attempts.
+        lock_timeouts: attempts that timed out because another client held the lock.
+        locks_lost: locks and roles that were lost while the code that they protect was running.
         posted_limits: the limits whose refusals were reported to the group in this period, and when the period ends.
     """
 

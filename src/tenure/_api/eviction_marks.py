@@ -1,8 +1,8 @@
-"""Records in the store whether the keys of a cache's database may be evicted. Such a record is a *mark*. Any thread.
+"""Stores *marks*, which record whether the keys in a cache's database may be evicted. Thread-safe.
 
-A Raft leader that runs the older release 01a181e4 refuses these marks, and ignores those that were recorded. That
-release has its own kind of mark, which permanently restricts eviction to the marked databases. So such a leader gets
-its kind of mark only after it has refused a cache's write.
+A leader running release 01a181e4 rejects new marks and ignores existing ones. That release has an older kind of mark,
+which permanently restricts eviction to the marked databases. The older mark is therefore only sent after such a leader
+has rejected a cache write.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def is_accepted(backend: Backend, request: bytes, timeout_s: float | None) -> bo
 def mark(backend: Backend, database: int, evictable: bool | None, timeout_s: float | None) -> None:
     """Record whether `database` is evictable. `evictable=None` means yes, unless an earlier mark says no.
 
-    A process sends each mark once. A refused mark is sent again by a call after `ASK_AGAIN_S`.
+    A process sends each mark once. If it is rejected, the first call after `ASK_AGAIN_S` seconds tries again.
     """
     if is_due(backend, database, evictable):
         request = commands.mark_evictable(database, CHOICES[evictable])
@@ -73,11 +73,11 @@ def note_answer(backend: Backend, database: int, evictable: bool | None, *, acce
 def mark_for_older_leader(backend: Backend, database: int, timeout_s: float | None) -> bool:
     """Mark `database` as evictable if the leader runs release 01a181e4. Returns whether it was marked.
 
-    Call this after a write has raised `StoreFull`. No other leader gets a mark.
+    Call this after a write has raised `StoreFull`. It has no effect if the leader runs any other release.
     """
     try:
         commands.outcome(spans.send(backend, commands.mark_evictable(database, b"?"), timeout_s))
-    except InvalidArgument as error:  # newer leaders object to the choice, and not to its presence
+    except InvalidArgument as error:  # newer leaders reject the value "?", not the number of arguments
         if "wrong number of arguments" in str(error):
             return is_accepted(backend, commands.mark_evictable(database), timeout_s)
     return False

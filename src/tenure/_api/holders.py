@@ -1,4 +1,4 @@
-"""Lists the holders of locks, and decodes which process each holder is.
+"""Lists held locks and identifies the processes that hold them.
 
 A holder sends a *note*, which the Raft group keeps with the lock. Its first line is `pid@host`, and the rest is the
 *remark*. A *notice* is a lock that nobody waits for. It only publishes its name and its note, to report a process's
@@ -39,10 +39,10 @@ class LockOwner:
     `host`, `pid` and `since` are None if that process or the leader runs release 3757888 or an earlier one.
 
     Attributes:
-        token: its fencing token.
-        host: the name of its machine.
-        pid: its process id there.
-        since: when it got the lock, by the clock of the process that asks.
+        token: the holder's fencing token.
+        host: the name of the holder's machine.
+        pid: the holder's process id on that machine.
+        since: when the lock was acquired, according to the calling process's clock.
     """
 
     token: int
@@ -69,7 +69,7 @@ class Held(NamedTuple):
 
 
 def holders_command(first: bytes = b"", end: bytes = b"") -> list[bytes]:
-    """Build the query that lists the held locks with first <= name < end. An empty `end` is no bound."""
+    """Build the query that lists the held locks with first <= name < end. An empty `end` means no upper bound."""
     return [b"TENURE.HOLDERS", first, end]
 
 

@@ -1,10 +1,10 @@
 """Publishes the problems of running processes in the Raft group, so that the status and the metrics can show them.
 
-A problem is stored as a *notice*: a lock that no client waits for, with the message in the text that is stored with the
-lock. So a notice is not a key, fits into a full store, and expires when its processes have gone. The id that identifies
-the lock's holder is derived from the lock's name, so all processes with the same problem share one notice.
+A problem is stored as a *notice*: a lock that no client waits for, with the message in its note. Because a notice is
+not a key, it can be written even if the store is full, and it expires once the reporting processes have exited. The
+holder id is derived from the lock's name, so all processes with the same problem share one notice.
 
-Notices are sent by the background thread, which runs tenure's own tasks.
+Notices are sent from the background thread.
 """
 
 from __future__ import annotations
@@ -47,9 +47,9 @@ PREFIX = b"\0problem:"
 LASTING_S = 30.0  # the TTL of a notice that is renewed
 PASSING_S = 60.0  # the TTL of a notice that is not renewed
 RENEWAL_S = 10.0
-MAX_NOTICES = 100  # of one process
+MAX_NOTICES = 100  # per process
 MAX_SUBJECT = 900
-REMOVED = ""  # in place of the message, while the removal is on its way
+REMOVED = ""  # the placeholder message of a notice that is being removed
 
 
 class Problem(NamedTuple):
@@ -59,7 +59,7 @@ class Problem(NamedTuple):
         kind: what is wrong.
         subject: the key of a setting, the prefix of a settings object, or the name of a schedule or a lock.
         message: the cause and the remedy. It never quotes a value from the store.
-        host: the machine of the process that has reported it last.
+        host: the host name of the process that last reported the problem.
         pid: the id of that process.
         age_s: seconds since that report.
     """
@@ -108,7 +108,7 @@ def log(logger: logging.Logger, level: int, message: str, *arguments: object, **
     record = partial(logger.log, level, message, *arguments, **options)
     if not background().is_current_thread():
         record()
-    elif asyncio._get_running_loop() is None:  # a finaliser, in a helper that stands in
+    elif asyncio._get_running_loop() is None:  # called by a finalizer in a stand-in for the background thread
         background().post(board().log_aside, record)
     else:
         board().log_aside(record)
@@ -126,7 +126,7 @@ class Board:
         self._writing: asyncio.Task[None] | None = None
 
     def show(self, name: Name, message: str, *, lasting: bool) -> None:
-        """Publish a notice, or replace its message. Unless `lasting`, it is sent at most once in `RENEWAL_S`."""
+        """Publish a notice or replace its message. A non-`lasting` notice is sent at most once every `RENEWAL_S`."""
         if name in self._notices:
             if (shown := self._notices[name][0]) == message or (shown != REMOVED and not lasting):
                 return
@@ -146,7 +146,7 @@ class Board:
 
     async def _post(self, name: Name, message: str, *, lasting: bool) -> None:
         note = (own_note() + b"\n" + message.encode(errors="replace"))[:MAX_NOTE]
-        await self._send(name, locks.GIVE_BACK)  # a renewal would keep the former note
+        await self._send(name, locks.GIVE_BACK)  # release first, because a renewal would keep the old note
         while not name[0].is_closed():
             await self._send(name, locks.TAKE, LASTING_S if lasting else PASSING_S, note)
             await asyncio.sleep(RENEWAL_S)
@@ -155,7 +155,7 @@ class Board:
 
     async def _send(self, name: Name, kind: int, ttl_s: float = 0, note: bytes = b"") -> None:
         lock = b"%b%b:%b" % (PREFIX, name[1].encode(), name[2])
-        with contextlib.suppress(TenureError):  # the log has the problem in any case
+        with contextlib.suppress(TenureError):  # best effort: the problem is also logged
             await name[0].send_async(notice_request(kind, lock, ttl_s, note), None)
 
     def log_aside(self, record: Callable[[], None]) -> None:

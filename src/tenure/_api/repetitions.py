@@ -1,8 +1,8 @@
-"""Marks a request as a repetition: it is sent again while the outcome of an earlier copy is unknown.
+"""Marks a request as a retry, which is sent while the outcome of an earlier copy is still unknown.
 
-The earlier copy may still arrive. So the leader keeps its answer to a marked request even if nothing changed, and gives
-the same answer to every other copy. The mark is a padding of one of the request's varints; `_store/deduplication.pxd`
-and `_store/locks.pxd` have the formats.
+The earlier copy may still arrive, so the leader stores its answer to a marked request even if nothing changed, and
+gives the same answer to every other copy. A request is marked by padding one of its varints. See
+`_store/deduplication.pxd` and `_store/locks.pxd` for the formats.
 """
 
 from __future__ import annotations
@@ -14,14 +14,13 @@ from tenure._wire.varints import VARINT_PATTERN, pad_varint
 
 __all__ = ["as_repetition"]
 
-NUMBERED_HEAD = re.compile(rb"\x03.{8}" + VARINT_PATTERN * 2, re.DOTALL)  # language, session, two numbers
+NUMBERED_HEAD = re.compile(rb"\x03.{8}" + VARINT_PATTERN * 2, re.DOTALL)  # request type, session id, two numbers
 
 
 def as_repetition(request: bytes) -> bytes:
-    """Return the unmarked `request` with the mark added, or unchanged if it needs no mark.
+    """Mark `request` as a retry if its type requires that. The request must not already be marked.
 
-    Two kinds of requests need one: lock acquisitions, and writes that carry a client's id and a sequence number, by
-    which the leader recognizes duplicates.
+    Two types need the mark: lock acquisitions, and writes that carry a client id and sequence number for deduplication.
     """
     if head := NUMBERED_HEAD.match(request):
         end = head.end()

@@ -1,6 +1,6 @@
-"""`RoutedKeyValue`: the calls of a store with several groups, whether they are in this process or reached by a network.
+"""`RoutedKeyValue`: the API of a store with several groups, which can be local or remote.
 
-Each group has a *part*: a store of that group alone, which takes every key, and has the group's limiter and schedules.
+Each group has a *part*: a single-group store that accepts any key, and owns the group's rate limiter and schedules.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class RoutedKeyValue(KeyValue):
     """Sends each call to the group that owns its key or name."""
 
     def _route_over(self, parts: Sequence[KeyValue]) -> None:
-        """The constructor of each subclass begins here."""
+        """Set up routing to `parts`. Each subclass's constructor must call this."""
         self._parts = {part._groups.backends[0]: part for part in parts}
         self._views: dict[Backend, KeyValue] = {}
         KeyValue.__init__(self, Groups(tuple(self._parts)), None)
@@ -63,15 +63,16 @@ class RoutedKeyValue(KeyValue):
     ) -> T:
         """Run `function` as a transaction in one group, retry it after conflicts, and return its result.
 
-        The function may use any key of that group. All else, including the other errors, is as for `KeyValue.run`.
+        The function may use any key in that group. Otherwise this behaves like `KeyValue.run`, with the same errors.
 
         Args:
             function: takes the `Transaction`, and reads and writes through it.
-            keys: keys that choose the group; None: the first key that the function uses.
-            timeout: seconds for all attempts; None: any number of attempts, with the engine's default for each step.
+            keys: keys that select the group. If None, the first key that the function uses selects it.
+            timeout: total seconds for all attempts. If None, retries are unlimited and each step uses the engine's
+                default timeout.
 
         Raises:
-            SpansGroups: `keys` belong to several groups, or the function has used a key of another group. Nothing was
+            SpansGroups: `keys` belong to several groups, or the function used a key from another group. Nothing was
                 written.
         """
         store = self if keys is None else only_owner(map(self.of, keys))
@@ -87,10 +88,10 @@ def limiter_of(part: KeyValue, key: Key) -> Limiter | None:
 
 
 class OneGroup(KeyValue):
-    """What `of` returns. Listings and watchers show this group's keys only.
+    """The single-group store that `of` returns. Listings and watches see only this group's keys.
 
-    A lock of the same name in another group is another lock, and a setting in another group is never seen here. The
-    groups of one process have always accepted such names, so they only warn.
+    Locks with the same name in different groups are independent, and settings in other groups are not visible. For
+    backward compatibility, in-process groups accept names that belong to another group, and only log a warning.
     """
 
     _refuses_foreign_names = False
@@ -119,7 +120,7 @@ class OneGroup(KeyValue):
 
 
 class NameCheck:
-    """A `Groups.check_name` that refuses the names of other groups, or else warns about the first."""
+    """Implements `Groups.check_name`: either rejects names that belong to other groups, or warns once."""
 
     def __init__(self, whole: Groups, owner: Backend, *, refuses: bool) -> None:
         self._whole, self._owner, self._refuses = whole, owner, refuses

@@ -27,26 +27,26 @@ __all__ = ["REPEATED_S", "SMALL_ANSWER_BYTES", "Session"]
 T = TypeVar("T")
 
 NUMBERED = b"\x03"  # the first byte of a numbered request
-SMALL_ANSWER_BYTES = 64  # the group keeps such an answer in any case
+SMALL_ANSWER_BYTES = 64  # the group always stores answers up to this size
 REPEATED_S = 43200.0  # how long a write may be resent; members forget their answers after a day
 UNDER_WAY_S = 10.0  # how long an abandoned request may still arrive at a member
 
 
 class Session:
-    """Numbers the write requests of one process, or of a part of it.
+    """Assigns sequence numbers to write requests. A process can have more than one session.
 
-    Any thread may call it, and so may a signal handler that interrupts a call.
+    Thread-safe, and safe to re-enter from a signal handler.
     """
 
     def __init__(self) -> None:
         self._id = secrets.randbits(64)
-        self._lock = unpatched("_thread", "RLock")()  # gevent's would need a hub on the background thread
+        self._lock = unpatched("_thread", "RLock")()  # gevent's lock would need a hub on the background thread
         self._last = 0
-        self._oldest = 1  # no earlier number is open
-        self._open: dict[int, float] = {}  # until when each request may arrive at a member
+        self._oldest = 1  # all requests with lower numbers have finished
+        self._open: dict[int, float] = {}  # for each open request, the latest time that it can reach a member
 
     def is_idle(self) -> bool:
-        """Whether no caller waits for an answer."""
+        """Whether no caller is waiting for an answer."""
         return math.inf not in list(self._open.values())
 
     def last_word(self) -> bytes:
@@ -56,7 +56,7 @@ class Session:
     def once(self, request: bytes, send: Callable[[bytes], T]) -> T:
         """Give a request its number and pass it to `send`, which may send it any number of times.
 
-        A context manager would serve both this and asyncio, but it makes each write several microseconds slower.
+        A context manager could share this code with `once_async`, but would add several microseconds to each write.
         """
         ticket: list[int] = []
         is_over = False
@@ -95,13 +95,13 @@ class Session:
     def _begin(self, request: bytes, ticket: list[int]) -> bytes:
         """Return `request` with a new sequence number.
 
-        The number is also appended to the list `ticket`, so that an interrupted caller has it, too.
+        The number is also appended to `ticket`, so that the caller can clean up even if this call is interrupted.
         """
         number, oldest = under_lock(self._lock, self._next_numbers, ticket)
         return deduplication.encode_for_client(self._id, number, oldest, request)
 
     def _next_numbers(self, ticket: list[int]) -> tuple[int, int]:
-        self._last = number = self._last + 1  # no call before the next line: a signal handler could run there
+        self._last = number = self._last + 1  # add no calls before the next line: a signal handler could run in them
         self._open[number] = math.inf
         ticket += (number,)
         oldest, now = self._oldest, now_s()

@@ -32,12 +32,12 @@ def install(make_store: Callable[[], Any]) -> None:
 
 
 def is_installed() -> bool:
-    """Whether `install` was called, so that this process opens no real store."""
+    """Whether `install` was called, in which case this process never opens a real store."""
     return make is not None
 
 
 def store() -> Any:
-    """Return the test's replacement store. Without one, return None and note that the caller opens a real store."""
+    """Return the test's replacement store. If there is none, record that a real store is in use and return None."""
     global has_real_store
     if make is not None:
         return make()

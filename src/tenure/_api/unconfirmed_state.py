@@ -1,7 +1,7 @@
-"""`UnconfirmedState`: a snapshot that has keys whose TTL has passed, taken while the store refuses writes.
+"""`UnconfirmedState`: a snapshot that contains keys past their TTL, taken while the store rejects writes.
 
-A key counts as expired only once a write has confirmed the expiry in the log. All other keys can be read, so only a
-read that touches such a key raises the error of the refused write.
+A key only counts as expired once a write has confirmed the expiry in the log. Reading an unconfirmed key raises the
+error with which that write was rejected. All other keys can be read normally.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ class UnconfirmedState:
 
     @property
     def version(self) -> int:
-        """The version of the wrapped state: a number that rises with each write to the store."""
+        """The version of the wrapped state."""
         return self._state.version
 
     def get(self, key: bytes, database: int = 0) -> bytes | None:
-        """Return the value of `key`, or None. Raises the refusal if the key's expiry is not confirmed."""
+        """Return the value of `key`, or None. Raises `refusal` if the key has an unconfirmed expiry."""
         self._check(key)
         return self._state.get(key, database)
 
     def count_live(self, first: bytes, end: bytes | None, database: int = 0) -> int:
-        """Count the keys of a range. Raises the refusal if the range has a key whose expiry is not confirmed."""
+        """Count the keys in a range. Raises `refusal` if any of them has an unconfirmed expiry."""
         more: bytes | None = first
         while more is not None:
             more = self.page(more, end, database=database)[1]
@@ -48,9 +48,9 @@ class UnconfirmedState:
     def page(
         self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
     ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
-        """Return some keys and values of a range, and the bound of the next page; None after the last page.
+        """Return one page of a range's (key, value) pairs, and the next page's bound (None on the last page).
 
-        Raises the refusal if the expiry of one of these keys is not confirmed.
+        Raises `refusal` if any of these keys has an unconfirmed expiry.
         """
         pairs, more = self._state.page(first, end, backwards, most, database)
         for key, _ in pairs:
