@@ -27,18 +27,18 @@ ITEM_CHARACTERS = 128  # this much text counts as one item
 
 def has_comparable_content(value: object) -> bool:
     """Whether a value is small, and has no dataclass with state outside its fields. Otherwise only identity counts."""
-    left, pending = MAX_ITEMS, [value]
+    budget, pending = MAX_ITEMS, [value]
     while pending:
         parts: Collection[object] = ()
-        if isinstance(one := pending.pop(), str | bytes):
-            left -= len(one) // ITEM_CHARACTERS
-        elif dataclasses.is_dataclass(one) and not isinstance(one, type):
-            if hides_state(one):
+        if isinstance(item := pending.pop(), str | bytes):
+            budget -= len(item) // ITEM_CHARACTERS
+        elif dataclasses.is_dataclass(item) and not isinstance(item, type):
+            if hides_state(item):
                 return False
-            parts = [getattr(one, field.name) for field in dataclasses.fields(one)]
-        elif isinstance(one, list | tuple | set | frozenset | dict):
-            parts = one
-        if (left := left - len(parts)) < 0:
+            parts = [getattr(item, field.name) for field in dataclasses.fields(item)]
+        elif isinstance(item, list | tuple | set | frozenset | dict):
+            parts = item
+        if (budget := budget - len(parts)) < 0:
             return False
         pending += parts
         if isinstance(parts, dict):
@@ -69,7 +69,7 @@ def captured_by(function: Any, seen: set[object]) -> Iterator[object]:
             values.append(cell.cell_contents)
     if "<locals>" in function.__code__.co_qualname:
         defaults = (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values())
-        values += (one for one in defaults if not is_outermost or not content_of(one))  # the keys have the others
+        values += (default for default in defaults if not is_outermost or not content_of(default))  # the keys have the others
     for value in values:
         inner = value
         if type(value) is FunctionType and hasattr(value, "invalidate_all"):
@@ -86,7 +86,7 @@ def values_of(function: Callable[..., object], store: Any) -> list[object]:
     """Return the values that a function has captured, with a placeholder for the store of its results."""
     values = list(captured_by(function, set()))
     aio = store._find_aio and store._find_aio()
-    return [OWN_STORE if one is store or (one is aio and aio is not None) else one for one in values]
+    return [OWN_STORE if value is store or (value is aio and aio is not None) else value for value in values]
 
 
 class Captured:
@@ -105,12 +105,12 @@ class Captured:
     def matches(self, value: object) -> bool:
         if type(value) is not self._kind:
             return False
-        if value is (own := self._get()):
+        if value is (recorded := self._get()):
             return True
         if self._content is None or self._content != content_of(value):
             return False
         with contextlib.suppress(Exception):
-            return bool(self._content) or (self._has_equality and (own == value) is True)
+            return bool(self._content) or (self._has_equality and (recorded == value) is True)
         return False
 
 

@@ -72,7 +72,7 @@ def hides_state(instance: Any) -> bool:
 
     A generated `__init__` without an `InitVar` takes only fields, so other attributes are taken to follow from those.
     """
-    fields = {one.name for one in dataclasses.fields(instance)}
+    fields = {field.name for field in dataclasses.fields(instance)}
     code = getattr(init := type(instance).__init__, "__code__", None)
     if code is not None and code.co_qualname.startswith(GENERATED):
         if fields.issuperset(code.co_varnames[1 : code.co_argcount + code.co_kwonlyargcount]):
@@ -114,7 +114,7 @@ def form_of_object(value: object, mode: Mode) -> str:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         if mode == "unique" and hides_state(value):
             raise Ambiguous(HIDDEN_STATE.format(type(value).__qualname__))
-        fields = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
+        fields = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
         return name_of(type(value)) + form_of(fields, mode)
     return form_of_collection(value, mode)
 
@@ -155,7 +155,7 @@ class Keys:
         if not names[-1] or len(names[-1]) > MAX_NAME:
             raise refuse("name", f"expected text of 1 to {MAX_NAME} characters")
         self.name = names[0]
-        self.prefixes = [b"%b%b:%b:" % (PREFIX, key_bytes(one), serializer.encode()) for one in dict.fromkeys(names)]
+        self.prefixes = [b"%b%b:%b:" % (PREFIX, key_bytes(alias), serializer.encode()) for alias in dict.fromkeys(names)]
         self._signature = signature = inspect.signature(function)
         # A decorator below may supply arguments that the signature of the wrapped function asks for.
         self._bind = signature.bind_partial if hasattr(function, "__wrapped__") else signature.bind
@@ -176,7 +176,7 @@ class Keys:
 
     def _check_omissions(self, arguments: dict[str, object]) -> None:
         """A key has values without their names. Their number tells which they are only if the last ones are omitted."""
-        required = [name for name, one in self._signature.parameters.items() if is_required(one)]
+        required = [name for name, parameter in self._signature.parameters.items() if is_required(parameter)]
         for earlier, later in itertools.pairwise(required):
             if earlier not in arguments and later in arguments:
                 raise Ambiguous(OMISSION.format(earlier, later))

@@ -152,5 +152,5 @@ outages: PerProcess[WeakKeyDictionary[Backend, Outage]] = PerProcess(WeakKeyDict
 
 def outage_of(backend: Backend) -> Outage:
     """Return the circuit breaker that all caches over a backend share in this process."""
-    known = outages.get()
-    return known.get(backend) or known.setdefault(backend, Outage())
+    by_backend = outages.get()
+    return by_backend.get(backend) or by_backend.setdefault(backend, Outage())

@@ -198,9 +198,9 @@ def look(batch: Batch, grant: Grant) -> Steps[None]:
     """Read the counters of many windows in one request, and update the windows."""
     values = iter((yield VALUES, [counter for window in batch for counter in window.counters]))
     for window, questions in batch.items():
-        found = [next(values) for _ in window.counters]
+        stored = [next(values) for _ in window.counters]
         try:
-            take_in(window, found, grant)
+            take_in(window, stored, grant)
         except TenureError as error:
             for question in questions:
                 question.answer(error)
@@ -208,13 +208,13 @@ def look(batch: Batch, grant: Grant) -> Steps[None]:
 
 def survey(window: Window, grant: Grant) -> Steps[bytes | None]:
     """Read one window's count and, if unknown, its end, and update the window. Returns the counter's stored value."""
-    found: list[bytes | None] = yield VALUES, list(window.counters)
-    take_in(window, found, grant)
-    if found[0] is not None and not window.is_end_known:
+    stored: list[bytes | None] = yield VALUES, list(window.counters)
+    take_in(window, stored, grant)
+    if stored[0] is not None and not window.is_end_known:
         asked_at = now_s()
         left_ms = (yield TTL_MS, [window.counters[0]]) or 0
         window.learn_end(window.ttl_ms if left_ms < 0 else left_ms, asked_at, now_s())
-    return found[0]
+    return stored[0]
 
 
 def take_in(window: Window, found: list[bytes | None], grant: Grant) -> None:

@@ -188,17 +188,17 @@ class Sender:
         Where each write makes work for all of the store's processes (the backend then sets `write_pause_s`), the pause
         grows with the store's write rate.
         """
-        if not (least_s := self._backend.traits.write_pause_s) or (view := self._backend.view()) is None:
+        if not (min_pause_s := self._backend.traits.write_pause_s) or (view := self._backend.view()) is None:
             return PAUSE_S
-        (then, former), self._seen = self._seen, (now_s(), view.version)
-        writes_a_second = (self._seen[1] - former) / max(self._seen[0] - then, least_s)
-        return least_s * min(max(1, writes_a_second / BUSY_WRITES), MAX_STRETCH)
+        (sampled_at, sampled_version), self._seen = self._seen, (now_s(), view.version)
+        writes_a_second = (self._seen[1] - sampled_version) / max(self._seen[0] - sampled_at, min_pause_s)
+        return min_pause_s * min(max(1, writes_a_second / BUSY_WRITES), MAX_STRETCH)
 
     async def _flush(self) -> None:
         flushes, self._flushes = self._flushes, []
         is_sent, windows = True, iter(self.unsent.copy())
-        while is_sent and (some := list(itertools.islice(windows, BATCH))):
-            is_sent = await self._round({window: [] for window in some})
+        while is_sent and (chunk := list(itertools.islice(windows, BATCH))):
+            is_sent = await self._round({window: [] for window in chunk})
         for flushed in flushes:
             if not flushed.done():
                 flushed.set_result(is_sent)
@@ -231,7 +231,7 @@ class Sender:
             else:
                 is_answered = all(await asyncio.gather(*itertools.starmap(self._perform, jobs)))
         finally:
-            self._questions.extendleft([one for asked in batch.values() for one in reversed(asked) if one.is_open])
+            self._questions.extendleft([question for questions in batch.values() for question in reversed(questions) if question.is_open])
         self.silent_since = math.inf if is_answered else -math.inf
         if is_answered and self._has_warned:
             self._has_warned = False
@@ -311,7 +311,7 @@ class Sender:
             self._report(f"rate limits cannot be counted in the group: {error}")
         self.silent_since = -math.inf
         if isinstance(error, Timeout | OutcomeUnknown):  # a caller without a deadline waits as long as one write does
-            questions = [one for one in (*questions, *self._questions.copy()) if not one.has_deadline]
+            questions = [waiter for waiter in (*questions, *self._questions.copy()) if not waiter.has_deadline]
             error = Timeout(f"{NO_ANSWER}: {error}")
         for question in questions:
             question.answer(error)
