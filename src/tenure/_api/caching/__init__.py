@@ -1,1 +1,1 @@
-"""The parts of `store.cached` and of Django's cache: building keys, computing a value once, and surviving outages."""
+"""Building blocks for `store.cached` and the Django cache: cache keys, single-flight computation, outage handling."""

@@ -1,6 +1,6 @@
-"""`Captures`: the values that a closure has captured, for comparison with those of another closure. Any thread.
+"""`Captures`: records the values that a closure has captured, so that closures can be compared. Thread-safe.
 
-A value that may be different counts as different: that costs the caching, but never gives a wrong result.
+When in doubt, values are treated as different. That can disable caching, but never produces a wrong result.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
 
 __all__ = ["Captures", "values_of"]
 
-OWN_STORE = object()  # stands for the store of the results, which has the same data for all closures that share them
-MAX_ITEMS = 10_000  # in a value that is compared by its content, which takes a few microseconds for each
+OWN_STORE = object()  # placeholder for the cache's own store, whose data is the same for closures that share results
+MAX_ITEMS = 10_000  # size limit for comparing by content, which takes a few microseconds per item
 ITEM_CHARACTERS = 128  # this much text counts as one item
 
 
 def has_comparable_content(value: object) -> bool:
-    """Whether a value is small, and has no dataclass with state outside its fields. Otherwise only identity counts."""
+    """Whether `value` can be compared by content: it is small, and no dataclass in it has state outside its fields."""
     budget, pending = MAX_ITEMS, [value]
     while pending:
         parts: Collection[object] = ()
@@ -47,29 +47,30 @@ def has_comparable_content(value: object) -> bool:
 
 
 def content_of(value: object) -> bytes | None:
-    """Return a digest of a value. It is empty if only `==` can compare the value, and None if only identity can."""
+    """Return a digest of `value`, b"" if it can only be compared with `==`, or None if only by identity."""
     content = None
     try:
         if has_comparable_content(value):
             content = b""
             content = hashlib.sha256(form_of(value).encode()).digest()
-    except Exception as error:  # looking at a proxy or a lazy attribute may raise anything
+    except Exception as error:  # inspecting a proxy or lazy attribute can raise any exception
         if is_from_signal_handler(error):
             raise
     return content
 
 
 def captured_by(function: Any, seen: set[object]) -> Iterator[object]:
-    """Yield the values that a function has captured. A function among them stands for its code and its own values."""
+    """Yield the values that a function has captured. For a captured function, yield its code and recurse."""
     is_outermost = not seen
     seen.add(function)
     values = []
     for cell in function.__closure__ or ():
-        with contextlib.suppress(ValueError):  # it is not assigned yet
+        with contextlib.suppress(ValueError):  # the variable is not assigned yet
             values.append(cell.cell_contents)
     if "<locals>" in function.__code__.co_qualname:
         defaults = (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values())
-        values += (default for default in defaults if not is_outermost or not content_of(default))  # the keys have the others
+        # The other defaults are already part of the cache key.
+        values += (default for default in defaults if not is_outermost or not content_of(default))
     for value in values:
         inner = value
         if type(value) is FunctionType and hasattr(value, "invalidate_all"):
@@ -83,19 +84,19 @@ def captured_by(function: Any, seen: set[object]) -> Iterator[object]:
 
 
 def values_of(function: Callable[..., object], store: Any) -> list[object]:
-    """Return the values that a function has captured, with a placeholder for the store of its results."""
+    """Return the values that a function has captured, replacing the cache's own store with a placeholder."""
     values = list(captured_by(function, set()))
     aio = store._find_aio and store._find_aio()
     return [OWN_STORE if value is store or (value is aio and aio is not None) else value for value in values]
 
 
 class Captured:
-    """Remembers one value of a closure. If possible, it does not keep an object such as a store alive."""
+    """Records one captured value, by weak reference if possible so that objects such as stores can be freed."""
 
     def __init__(self, value: object) -> None:
         kind: Any = type(value)
         self._kind, self._content = kind, content_of(value)
-        has_equality = kind.__hash__ is not None and kind.__eq__ is not object.__eq__  # as a `Path` has
+        has_equality = kind.__hash__ is not None and kind.__eq__ is not object.__eq__  # for example, `Path`
         self._has_equality = has_equality and self._content is not None
         self._get: Callable[[], object] = lambda: value
         if not self._has_equality:
@@ -115,7 +116,7 @@ class Captured:
 
 
 class Captures:
-    """Remembers what `values_of` has returned for one closure."""
+    """Records the result of `values_of` for one closure."""
 
     def __init__(self, values: list[object]) -> None:
         self._values = [Captured(value) for value in values]

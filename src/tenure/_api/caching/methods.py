@@ -1,7 +1,7 @@
-"""`Method`: a cached function in a class, whose `invalidate` is bound to the instance like the call itself. Any thread.
+"""`Method`: a descriptor for cached methods that also binds `invalidate` to the instance. Thread-safe.
 
-A plain function cannot do that: `shop.total.invalidate` would be the function's attribute, which does not know `shop`.
-Both classes here pass every other attribute on, `__class__` too. So `inspect` still sees a function and a method.
+With a plain function, `shop.total.invalidate` would be a function attribute with no access to `shop`. Both classes here
+forward all other attributes, including `__class__`, so `inspect` still sees a function and a method.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def may_be_method(function: Any) -> bool:
 
 
 class Method:
-    """Stands for the cached function `call` in its class. `call._invalidate_bound` takes the instance first."""
+    """A proxy for the cached function `call` in a class. `call._invalidate_bound` takes the instance first."""
 
     __slots__ = ("__weakref__", "_call")
 
@@ -48,14 +48,14 @@ class Method:
         delattr(own(self, "_call"), name)
 
     def __reduce_ex__(self, protocol: object) -> Any:
-        return self.__qualname__  # as for a function; only below `staticmethod` is this object seen
+        return self.__qualname__  # pickle by name, like a function; only reached through `staticmethod`
 
     def __repr__(self) -> str:
         return repr(own(self, "_call"))
 
 
 class BoundMethod:
-    """Stands for the method that Python would bind."""
+    """A proxy for a bound cached method, whose `invalidate` is bound to the same instance."""
 
     __slots__ = ("__weakref__", "_method")
 

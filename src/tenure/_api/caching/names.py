@@ -1,4 +1,4 @@
-"""The default name of a cached function, and the other names that the same function may have. Any thread.
+"""Determines the default name of a cached function, and its possible aliases. Thread-safe.
 
 A script's functions are named after its module or file, so their names depend on how the script was started.
 """
@@ -32,7 +32,7 @@ def name_of(thing: Any) -> str:
 
 
 def default_names_of(function: Any) -> list[str]:
-    """Return a function's default name, followed by those that it has if its script is started in another way."""
+    """Return a function's default name, followed by the names it would get if its script were started differently."""
     if function.__module__ not in MAIN:
         return [name_of(function)]
     variables = getattr(inspect.unwrap(function), "__globals__", {})
@@ -40,7 +40,7 @@ def default_names_of(function: Any) -> list[str]:
         variables = getattr(sys.modules.get(function.__module__), "__dict__", {})
     modules = [getattr(variables.get("__spec__"), "name", "__main__")]
     if (file := Path(variables.get("__file__") or "<stdin>")).name != "<stdin>":
-        if os.path.islink(file):  # noqa: PTH114 - it never raises
+        if os.path.islink(file):  # noqa: PTH114 - unlike `Path.is_symlink`, this never raises
             warn_once(LINKED, str(file))
         modules += (*modules_of(file), *modules_of(Path(os.path.realpath(file))))
     names = (f"{module}.{function.__qualname__}" for module in modules if module not in MAIN)
@@ -48,9 +48,9 @@ def default_names_of(function: Any) -> list[str]:
 
 
 def modules_of(file: Path) -> list[str]:
-    """Return a script's name when it is run as a file, and then as a module of each package that may contain it.
+    """Return a script's possible module names: first as a standalone file, then within each enclosing package.
 
-    A package needs no `__init__.py`, so every directory counts whose name could be imported.
+    Packages do not need an `__init__.py`, so any directory with an importable name counts as one.
     """
     packages = list(takewhile(str.isidentifier, reversed(file.parent.parts)))
     dotted = (".".join([*reversed(packages[: depth + 1]), file.stem]) for depth in range(len(packages)))

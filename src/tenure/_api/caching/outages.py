@@ -1,8 +1,7 @@
-"""`Outage`: a circuit breaker, which keeps the caches of a process from waiting for a store that does not answer.
+"""`Outage`: a thread-safe circuit breaker that stops a process's caches from waiting for an unresponsive store.
 
-The breaker opens when a call fails after waiting. Later calls fail at once, until a probe on tenure's background thread
-gets an answer. A call that fails without waiting does not open the breaker, since trying such calls costs nothing. Any
-thread.
+The breaker opens when a call fails slowly. Later calls then fail immediately, until a probe on tenure's background
+thread gets an answer. Fast failures do not open the breaker, since retrying them costs nothing.
 """
 
 from __future__ import annotations
@@ -32,10 +31,10 @@ __all__ = ["Outage", "is_outage", "logger", "outage_of", "warn_once", "warned"]
 
 logger = get_logger("tenure.cache")
 
-WAITED_S = 0.25  # a failed call that took this long, or half its timeout, has waited
+WAITED_S = 0.25  # a failure opens the breaker if it took this long, or half of the call's timeout
 PROBE_TIMEOUT_S = 2.0
 PROBE_PAUSE_S = 0.25
-UNPROBED_SKIP_S = 5.0  # how long calls are skipped where no thread may probe, as in uWSGI without threads
+UNPROBED_SKIP_S = 5.0  # how long to skip calls if no thread can run probes, as in uWSGI without threads
 PROBE_KEY = b"tenure:cached:probe"
 SKIPPED = "the store has stopped answering, so the call was not sent: try again later"
 
@@ -50,17 +49,17 @@ def warn_once(message: str, *arguments: object) -> None:
 
 
 def is_outage(error: TenureError, backend: Backend | None = None) -> bool:
-    """Whether an error means that the store is unavailable. Mistakes of the program and `StoreFull` do not count."""
-    if isinstance(error, Closed):  # also raised while a failed member is opened again
+    """Whether an error means that the store is unavailable. Programming errors and `StoreFull` do not count."""
+    if isinstance(error, Closed):  # also raised while a failed member is being reopened
         return backend is not None and not backend.is_closed()
     return not isinstance(error, InvalidArgument | StoreFull | SpansGroups | ForkedProcess)
 
 
 class Outage:
-    """The circuit breaker of one backend; get it from `outage_of`. It refers to the backend only during a probe."""
+    """One backend's circuit breaker, returned by `outage_of`. It references the backend only during a probe."""
 
     def __init__(self) -> None:
-        self._began: dict[None, float] = {}  # `setdefault` chooses the one caller that logs
+        self._began: dict[None, float] = {}  # a dict, so that an atomic `setdefault` picks one caller to log
         self._skips_reads = self._skips_writes = False
         self._waited_at = 0.0
         self._has_lost_writes = False
@@ -68,12 +67,12 @@ class Outage:
         self._probe_checked_at = 0.0
 
     def skips_reads(self) -> bool:
-        """Whether the breaker is open for reads, so that `guard` may fail them at once."""
+        """Whether the breaker is open for reads, in which case `guard` may fail them immediately."""
         return self._skips_reads
 
     @contextlib.contextmanager
     def guard(self, data: Database, *, writes: bool) -> Iterator[None]:
-        """Wrap a call to the store, and count its failure. Raises `Timeout` at once while the breaker is open."""
+        """Guard a call to the store and record any failure. Raises `Timeout` immediately while the breaker is open."""
         began = now_s()
         skips = self._skips_writes if writes else self._skips_reads
         if skips and (may_keep_threads() or began < self._waited_at + UNPROBED_SKIP_S):
@@ -93,7 +92,7 @@ class Outage:
                 self._probe_checked_at = 0.0
                 self._count_failure(data, writes=writes)
             raise
-        if writes and self._began:  # a probe that the store refused has not ended the outage
+        if writes and self._began:  # probing stops if the store is read-only, so restart it to end the outage
             self._probe_soon(data)
 
     def _count_failure(self, data: Database, *, writes: bool) -> None:
@@ -103,7 +102,7 @@ class Outage:
         self._probe_soon(data)
 
     def _probe_soon(self, data: Database) -> None:
-        if now_s() >= self._probe_checked_at + PROBE_TIMEOUT_S:  # again, in case no thread could be started
+        if now_s() >= self._probe_checked_at + PROBE_TIMEOUT_S:  # retried in case no thread could be started
             self._probe_checked_at = now_s()
             background().post(self._start_probe, Database(data.backend, data.number, PROBE_TIMEOUT_S))
 
@@ -131,7 +130,7 @@ class Outage:
             problems.log(logger, level, "the store answers again after %.1f s%s", now_s() - began, remark)
 
     async def _probe_once(self, data: Database) -> Exception | None:
-        """Probe the store with a read and a write. Returns the error, unless both were answered.
+        """Probe the store with a read and a write. Return None if both were answered, and otherwise the error.
 
         Reads are allowed again as soon as the read succeeds. They may work long before writes do, as in a database that
         has lost its synchronous standby.
@@ -151,6 +150,6 @@ outages: PerProcess[WeakKeyDictionary[Backend, Outage]] = PerProcess(WeakKeyDict
 
 
 def outage_of(backend: Backend) -> Outage:
-    """Return the circuit breaker that all caches over a backend share in this process."""
+    """Return this process's circuit breaker for `backend`, which all of its caches share."""
     by_backend = outages.get()
     return by_backend.get(backend) or by_backend.setdefault(backend, Outage())

@@ -1,10 +1,10 @@
 """`Ownership`: keeps functions that have the same default name from getting each other's results. Any thread.
 
-Neither a function's code nor its captured values are part of its keys. So in each process, a name belongs to the first
-function that a file defines with it, and to the values of the first closure that is called. This is decided at a
-function's first call, when its variables have been assigned and its store is open.
+Cache keys include neither a function's code nor its captured values. Within a process, a name is therefore reserved for
+its first definition in a file, and for the captured values of the first closure that is called. The check happens on a
+function's first call, once its variables are assigned and its store is open.
 
-Functions compete only if their stores may show the same data: see `Backend.data_scope`.
+Functions only conflict if their stores may share data; see `Backend.data_scope`.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ Scope = tuple[str, ...]
 
 
 class Load(NamedTuple):
-    """The functions of one name that one execution of a file has defined. A reload keeps the globals, not the spec.
+    """The same-named functions that one execution of a file defined. A reload keeps the globals, but not the spec.
 
     Attributes:
-        variables: the id of its globals, which must not be kept alive.
-        stores: by each function's line, weak references to its stores.
+        variables: the id of the module's globals. A reference would keep them alive.
+        stores: weak references to each function's stores, keyed by the function's line number.
     """
 
     variables: int
@@ -46,12 +46,12 @@ class Load(NamedTuple):
     stores: dict[int, set[weakref.ref[Any]]]
 
 
-loads: dict[tuple[str, str, int], Load] = {}  # the latest, by file, prefix of the keys, and database
+loads: dict[tuple[str, str, int], Load] = {}  # the latest load for each (file, key prefix, database)
 firsts: dict[tuple[str, int], dict[Scope, Captures]] = {}  # by name and database, in the order of their first calls
 
 
 def forget_owners() -> None:
-    """Let the next function of each name be the first. Each test of an application may build the application anew."""
+    """Reset the ownership of all names, since a test suite may rebuild its application for each test."""
     loads.clear()
     firsts.clear()
     warned.clear()
@@ -67,13 +67,13 @@ def may_overlap(one: Scope, other: Scope) -> bool:
 
 
 class Ownership:
-    """Decides whether a function without a `name` of its own may use the entries of its default name."""
+    """Decides whether a function without an explicit `name` may use the cache entries under its default name."""
 
     def __init__(self, function: Callable[..., object], name: str, serializer: str, store: Any, database: int) -> None:
         self._function, self._name, self._store, self._database = function, name, store, database
         self._owns_name: bool | None = None
         self._line = 0
-        self._earlier: list[tuple[int, weakref.ref[Any]]] = []  # the line and the store of each namesake
+        self._earlier: list[tuple[int, weakref.ref[Any]]] = []  # (line, store) of earlier functions with this name
         if inspect.isfunction(inner := inspect.unwrap(function)):
             self._note_definition(inner, (inner.__code__.co_filename, f"{name}:{serializer}", database))
 
@@ -83,13 +83,13 @@ class Ownership:
         if load is None or load.variables != id(variables) or load.spec is not variables.get("__spec__"):
             load = loads[key] = Load(id(variables), variables.get("__spec__"), {})
         for line, stores in list(load.stores.items()):
-            if line == self._line:  # a factory may define both functions again, and the first stays the first
+            if line == self._line:  # if a factory defines both functions again, keep their original order
                 break
             self._earlier += ((line, store) for store in list(stores))
         load.stores.setdefault(self._line, set()).add(weakref.ref(self._store))
 
     def owns_name(self) -> bool:
-        """Whether no other function has the name. If one has, a warning gives the remedy."""
+        """Return whether this function owns its name. If not, log a warning that explains how to fix it."""
         if self._owns_name is None:
             self._owns_name = self._is_first_definition() and self._is_like_first_closure()
         return self._owns_name
@@ -106,7 +106,7 @@ class Ownership:
             return True
         scope, known, own = scope_of(self._store), firsts.setdefault((self._name, self._database), {}), None
         if scope not in known:
-            known.setdefault(scope, own := Captures(values))  # before comparing, so that one of two threads is first
+            known.setdefault(scope, own := Captures(values))  # register before comparing, in case threads race
         for other, captures in list(known.items()):
             if captures is own:
                 break

@@ -1,11 +1,11 @@
-"""`Poll`: lets the callers of one process that wait for the same cache entry share their requests. Any thread.
+"""`Poll`: coalesces the requests of callers in one process that wait for the same cache entry. Thread-safe.
 
-Without it, each waiter would read the entry after every pause. With it, one waiter reads, and the others read only
-when that one has seen a change. A poll passes on hints and never results, so it takes no lock: a race costs a request
-or a pause. No waiter depends on another one, which may be cancelled or belong to a blocked event loop.
+Instead of every waiter polling the entry, one waiter polls, and the others read only after it has seen a change. Only
+hints are shared, never results, so no lock is needed: a race just costs an extra request or pause. No waiter depends on
+another, since any of them may be cancelled or stuck in a blocked event loop.
 
-A refused claim, as in a full store, changes nothing that a read could see. So each waiter that has seen the same state
-then asks for itself.
+A rejected claim, for example in a full store, is invisible to reads. After a rejection, each waiter that saw the same
+state therefore makes its own attempt.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ if TYPE_CHECKING:
 
 __all__ = ["Poll", "poll_of"]
 
-CLAIMING_S = 0.25  # after which an unanswered attempt to take the claim no longer keeps others from trying
+CLAIMING_S = 0.25  # how long a pending attempt to take the claim stops other waiters from trying
 
 
 class Poll:
-    """What the waiters of one entry know together.
+    """State shared by all callers that are waiting for one entry.
 
     Attributes:
-        seen: the state of the entry at a waiter's latest read; None: every waiter should read.
+        seen: the entry's state at the most recent read, or None if every waiter should read it again.
     """
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class Poll:
 
     @contextlib.contextmanager
     def waiting(self) -> Iterator[Poll]:
-        """Wrap a caller's wait. What ends the wait concerns the other waiters too, unless it is a cancellation."""
+        """Wrap a caller's wait. Unless it ends by cancellation, prompt the other waiters to read the entry again."""
         try:
             yield self
         except Exception:
@@ -49,14 +49,14 @@ class Poll:
         self.seen = None
 
     def should_read(self, seen: object, pause_s: float) -> bool:
-        """Whether a waiter that has seen the state `seen`, and has then paused, must read the entry itself."""
+        """Whether a waiter that last saw the state `seen` must read the entry itself after its pause."""
         if seen == self.seen and seen != self._refused_in and now_s() < self._read_at + pause_s:
             return False
         self._read_at = now_s()
         return True
 
     async def try_claim(self, seen: object, take: Callable[[], Awaitable[bool]]) -> bool:
-        """Return `await take()`, or False at once while another waiter is trying to take the claim."""
+        """Return `await take()`, or return False immediately if another waiter is already trying to take the claim."""
         if seen != self._refused_in and now_s() < self._claiming_until:
             return False
         self._claiming_until = now_s() + CLAIMING_S
@@ -75,5 +75,5 @@ polls: WeakValueDictionary[tuple[int, int, bytes], Poll] = WeakValueDictionary()
 
 
 def poll_of(data: Database, key: bytes) -> Poll:
-    """Return the poll of an entry. It lasts as long as a waiter refers to it."""
+    """Return the `Poll` for an entry. It is kept only while a waiter references it."""
     return polls.setdefault((id(data.backend), data.number, key), Poll())

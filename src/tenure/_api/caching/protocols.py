@@ -1,8 +1,8 @@
-"""The types of cached functions: `Cached` and `AsyncCached` for users, and those that type checkers infer.
+"""Types for cached functions: the public `Cached` and `AsyncCached`, and internal ones for type inference.
 
-An overload of the decorator for coroutine functions would also match a function that returns `Any` or a type variable.
-So the decorator always gives an `Inferred`, which keeps the function's result type and satisfies one of the public
-protocols. Only its invalidations depend on whether that type is a coroutine.
+A decorator overload for coroutine functions would also match functions that return `Any` or a type variable. The
+decorator therefore always returns an `Inferred`, which preserves the result type and satisfies one of the public
+protocols. Only its invalidation methods depend on whether that type is a coroutine.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ S_contra = TypeVar("S_contra", contravariant=True)
 
 
 class Cached(Protocol[P, R_co]):
-    """A function whose results are cached in the store. The decorator `store.cached(...)` returns it."""
+    """A function decorated with `store.cached(...)`, whose results are cached in the store."""
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
-        """Return the stored result of a call, or compute and store it. The function's exceptions reach the caller.
+        """Return the cached result, or compute and cache it. Exceptions from the function propagate to the caller.
 
         Args:
             *args: the positional arguments of the call.
@@ -36,41 +36,41 @@ class Cached(Protocol[P, R_co]):
         """
 
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Delete the stored result of a call. No later call gets a result whose computation began before.
+        """Delete the cached result for these arguments. Computations already in progress will not be cached.
 
         Args:
             *args: the positional arguments of the call.
             **kwargs: its keyword arguments.
 
         Raises:
-            Timeout, OutcomeUnknown: the store has not answered, so the result may still be there.
+            Timeout, OutcomeUnknown: the store did not answer, so the result may still be cached.
         """
 
     def invalidate_all(self) -> None:
-        """Delete all stored results of the function. No later call gets a result whose computation began before.
+        """Delete all of the function's cached results. Computations already in progress will not be cached.
 
         Raises:
-            Timeout, OutcomeUnknown: the store has not answered, so some results may still be there.
+            Timeout, OutcomeUnknown: the store did not answer, so some results may still be cached.
         """
 
 
 class AsyncCached(Protocol[P, R_co]):
-    """A coroutine function whose results are cached in the store. The decorator `store.cached(...)` returns it."""
+    """A coroutine function decorated with `store.cached(...)`, whose results are cached in the store."""
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R_co]:
-        """Return the stored result of a call, or compute and store it. The function's exceptions reach the caller.
+        """Return the cached result, or compute and cache it. Exceptions from the function propagate to the caller.
 
         See `Cached.__call__`.
         """
 
     async def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Delete the stored result of a call. No later call gets a result whose computation began before.
+        """Delete the cached result for these arguments. Computations already in progress will not be cached.
 
         See `Cached.invalidate`.
         """
 
     async def invalidate_all(self) -> None:
-        """Delete all stored results of the function. No later call gets a result whose computation began before.
+        """Delete all of the function's cached results. Computations already in progress will not be cached.
 
         See `Cached.invalidate_all`.
         """
@@ -80,7 +80,7 @@ complete_docstrings(AsyncCached, Cached)
 
 
 class Inferred(Protocol[P, R_co]):
-    """A cached function that returns `R_co`. The overloads for `Never` are those that a result of `Any` matches."""
+    """A cached function that returns `R_co`. The `Never` overloads catch functions that return `Any`."""
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
         """Return the stored result of a call, or compute and store it."""

@@ -1,6 +1,6 @@
-"""The store calls that a cache miss makes, in two forms. So the steps of a miss are written once, as coroutines.
+"""Blocking and asyncio adapters for store calls, so that cache misses can be implemented once, as coroutines.
 
-Over `BlockingCalls` such a coroutine never suspends, so it needs no event loop. `AsyncCalls` needs no thread.
+With `BlockingCalls`, such a coroutine never suspends, so it needs no event loop. `AsyncCalls` needs no thread.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 
 class AsyncCalls:
-    """The store calls and sleeps that a `Computation` awaits, for asyncio."""
+    """The asyncio implementation of the store calls and sleeps that a `Computation` awaits."""
 
     def __init__(self, data: Database) -> None:
         self.data = data
@@ -50,7 +50,7 @@ class AsyncCalls:
 
 
 class BlockingCalls(AsyncCalls):
-    """The calls of `AsyncCalls` in a form that blocks the thread and never suspends."""
+    """A version of `AsyncCalls` that blocks the thread instead of suspending."""
 
     async def read(self, keys: list[bytes]) -> list[bytes | None]:
         return self.data.get_many(keys, None)

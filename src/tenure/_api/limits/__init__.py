@@ -1,1 +1,1 @@
-"""Rate limits. `calls.py` has the calls of a store, and `limiter.py` the rules by which a process decides alone."""
+"""Rate limits. `calls.py` defines the store's methods, and `limiter.py` explains when a process can decide locally."""

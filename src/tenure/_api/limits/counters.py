@@ -1,8 +1,8 @@
-"""The reads and writes of rate limits' counters. They use only commands that members of older releases know.
+"""Reads and updates rate-limit counters, using only commands that older releases also support.
 
-A *window* is one period of a limit, and has a counter in the Raft group. A `Window` is what this process knows of it. A
+A *window* is one period of a limit, and has a counter in the Raft group. A `Window` is this process's view of it. A
 `Question` is a request that waits for the group's decision. *Credit* (a `Grant`) is the fraction of a limit that the
-process may let pass before the group has counted those requests.
+process may allow before the group has counted those requests.
 
 Each *procedure* is a generator that yields its reads and writes, so it is written once for threads and for asyncio.
 Only one procedure works on a window at a time.
@@ -54,8 +54,8 @@ T = TypeVar("T")
 Steps: TypeAlias = "Generator[bytes | tuple[Read, list[bytes]], Any, T]"  # yields a write or a read
 Batch: TypeAlias = "dict[Window, list[Question]]"
 
-SMALL_PART = 64  # a refused request may use up the limit divided by this
-MAX_CONFLICTS = 12  # more than the requests that a small limit lets pass, so only a busy large one gets that far
+SMALL_PART = 64  # a refused request may still be counted if it costs at most 1/64 of the limit
+MAX_CONFLICTS = 12  # more than a small limit allows in total, so only busy, large limits reach this
 
 
 def perform(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
@@ -86,11 +86,11 @@ async def perform_async(backend: Backend, steps: Steps[T], deadline: float | Non
             reply = await read_async(backend, *step, left_of(deadline))
 
 
-# ------------------------------------------------------------------------------------------ for one call, by its caller
+# ----------------------------------------------------------------------------------------- procedures for a single call
 
 
 def count_alone(name: Name, limit: int, cost: int) -> Steps[Decision]:
-    """Count and decide one request at the leader, without using what this process remembers of the limit."""
+    """Count and decide one request on the leader, without using any locally cached state."""
     if cost == 1 and not name[2]:
         counter, per_ms = counter_of(*name[:2])
         count, left_ms = commands.counted((yield commands.count([(counter, 1, per_ms)]))[0])
@@ -116,7 +116,7 @@ def reset(names: list[Name]) -> Steps[None]:
     yield commands.delete([counter for name in names for counter in Window(name, now_s()).counters])
 
 
-# ----------------------------------------------------------------------------------------- for the windows of a process
+# ----------------------------------------------------------------------------------- procedures for a process's windows
 
 
 def needs_care(question: Question, now: float) -> bool:
@@ -126,14 +126,14 @@ def needs_care(question: Question, now: float) -> bool:
     """
     window = question.window
     is_large = question.cost * SMALL_PART > question.limit
-    if window.slides:  # such a window is never full for long, so each counted refusal displaces a request
+    if window.slides:  # a sliding window frees capacity continuously, so each counted refusal displaces a request
         is_stale = not window.seen_at or now - window.seen_at > window.name[1] / 20
         return question.cost > 0 and (is_large or is_stale or window.used(now) * 4 > question.limit * 3)
     return is_large and question.cost > 1
 
 
 def fitting(window: Window, questions: list[Question], now: float) -> list[Question]:
-    """Return the unanswered questions whose costs together fit into the limit, by the window's last known count."""
+    """Return the unanswered questions that together fit within the limit, based on the last known count."""
     used, chosen = window.used(now), []
     for question in questions:
         if question.is_open and question.cost and used + question.cost <= question.limit:
@@ -145,7 +145,7 @@ def fitting(window: Window, questions: list[Question], now: float) -> list[Quest
 def count_together(batch: Batch, grant: Grant) -> Steps[None]:
     """Add to the counters of many windows in one write, and answer the questions that were counted.
 
-    Each counter gets the requests that have passed but are not counted yet, and the questions that fit.
+    Each counter grows by the cost of the allowed but unreported requests, plus the cost of the questions that fit.
     """
     asked_at = now_s()
     parts, additions = [], []
@@ -153,7 +153,7 @@ def count_together(batch: Batch, grant: Grant) -> Steps[None]:
         sent, counted = window.unconfirmed(), questions and fitting(window, questions, asked_at)
         parts.append((window, sent, counted))
         additions.append((window.counters[0], sent + cost_of(counted) if counted else sent, window.ttl_ms))
-        if window.slides:  # other processes may have added to it late
+        if window.slides:  # also read the previous counter, which other processes may have updated late
             additions.append((window.counters[1], 0, window.ttl_ms // 2))
     answers = iter((yield commands.count(additions)))
     now = now_s()
@@ -230,14 +230,15 @@ def take_in(window: Window, found: list[bytes | None], grant: Grant) -> None:
 def confirm(window: Window, count: int, sent: int, counted: list[Question], grant: Grant, now: float) -> None:
     """Update a window from the group's `count`, and answer the questions `counted`.
 
-    `count` already includes the cost of those questions. It also includes `sent`, the cost of the requests that this
-    process had let pass uncounted, and has just reported.
+    `count` already includes the cost of those questions. It also includes `sent`, the cost of the locally allowed
+    requests that this process has just reported.
     """
     confirmed = window.confirmed + sent
     window.others = count - confirmed - (cost_of(counted) if counted else 0)
     window.confirmed, window.grant, window.seen_at = confirmed, grant, now
     for question in counted:
-        if question.has_passed and window.unconfirmed() >= question.cost:  # so that it is not sent a second time
+        # Already allowed locally; do not report it twice.
+        if question.has_passed and window.unconfirmed() >= question.cost:
             window.confirmed += question.cost
             continue
         if (decision := window.take(question.limit, question.cost, MAX_TOTAL, now)) is not None:

@@ -1,17 +1,16 @@
-"""`Credit`: the fraction of every rate limit that one process may let pass before the group has counted it.
+"""`Credit`: the fraction of every rate limit that a process may allow locally, before the group has counted it.
 
-The group is the Raft group that keeps the limits' counters. All processes together get a quarter of each limit. A
-process *reserves* its part by holding a lock whose name states the amount. Locks suit this because they expire, work in
-a store at its memory limit, do not show up as keys, and exist in every release. Two rules keep the sum in bounds:
+All processes together get a quarter of each limit. A process *reserves* its share by holding a lock whose name encodes
+the amount. Locks are used because they expire, work when the store is full, do not show up as keys, and exist in every
+release. Two rules keep the total within bounds:
 
-- A process uses a larger reservation only after it has listed all reservations, and only as far as the others leave
-  credit. Of any set of processes, the one that listed last has seen the reservations of all the others.
-- A process gives up a reservation only after it has stopped using it, and has reported the requests that it let pass
-  under that reservation.
+- Before using a larger reservation, a process lists all reservations, and uses only what the others leave free. In any
+  set of processes, the one that listed last has seen the reservations of all the others.
+- Before releasing a reservation, a process stops using it and reports the requests that it allowed under it.
 
-Each process aims at an equal part. A newcomer first reserves nothing, which signals the others to lower their
-reservations. A *grant* (`Grant`) is reserved credit that the process may use now. Amounts are in *units* of 1/16384 of
-a limit. A *review* lists all reservations and adjusts this process's reservation.
+Each process aims for an equal share. A new process starts with a reservation of zero, which signals the others to lower
+theirs. A *grant* (`Grant`) is reserved credit that the process may use now. Amounts are in *units* of 1/16384 of a
+limit. A *review* lists all reservations and adjusts this process's reservation.
 
 Callers only read the grants and call `want`. Everything else runs on the background thread, with tenure's other tasks.
 """
@@ -41,23 +40,23 @@ __all__ = ["NO_GRANT", "RESERVATION", "UNIT_BITS", "Credit", "Grant"]
 
 logger = get_logger("tenure.limits")
 
-RESERVATION = b"\0credit:"  # then the process, the holder and the units
+RESERVATION = b"\0credit:"  # lock name prefix, followed by ids for the process and holder, and the units
 UNIT_BITS = 14  # a unit is a limit divided by 2 to this power
 ALL_UNITS = (1 << UNIT_BITS) // 4
-MAX_UNITS = (1 << UNIT_BITS) // 10 + 1  # of one process: a tenth
+MAX_UNITS = (1 << UNIT_BITS) // 10 + 1  # one process gets at most a tenth of a limit
 TTL_S = 30.0
-USABLE_S = 25.0  # the rest of the TTL is for the last counts, and for clocks that differ
-RENEW_S = 8.0  # between two renewals; also the longest time between two reviews
+USABLE_S = 25.0  # the rest of the TTL allows for sending the final counts, and for clock drift
+RENEW_S = 8.0  # the renewal interval, and the longest time between two reviews
 REVIEW_S = 1.0  # the shortest time between two reviews
-LISTED_PER_S = 16  # a process lists about this many locks a second, so that many processes do not flood the group
-IDLE_S = 30.0  # without requests, after which the credit is released
-MAX_RESERVATIONS = 2  # remembered beside the one in use; a long outage adds one for each attempt, and they expire
+LISTED_PER_S = 16  # reviews are paced to list about this many locks a second, to avoid flooding the group
+IDLE_S = 30.0  # credit is released after this long without requests
+MAX_RESERVATIONS = 2  # unused reservations to track; each attempt in an outage adds one, but they expire anyway
 NO_CREDIT = "rate limits get no credit, so each request asks the group: %s"
-GRACE_S = 0.05  # for a caller that has read a grant just before it was lowered
+GRACE_S = 0.05  # time for callers that read a grant just before it was lowered to finish using it
 
 
 class Grant:
-    """An amount of credit that this process may use, and has held continuously from the instant `since`.
+    """An amount of credit that this process may use, and has held continuously since the time `since`.
 
     Attributes:
         units: the amount, which never grows.
@@ -75,7 +74,7 @@ class Grant:
         self.version = version
 
     def share_of(self, limit: int, now: float) -> int:
-        """Return how many requests of a limit may pass on this grant before the group counts them; 0 after its end."""
+        """Return how many requests this grant allows before the group must count them, or 0 if it has expired."""
         return limit * self.units >> UNIT_BITS if now < self.until else 0
 
 
@@ -96,23 +95,23 @@ class Credit:
     """
 
     def __init__(self, backend: Backend, send_counts: Callable[[], Awaitable[bool]]) -> None:
-        """`send_counts` sends the counts of all requests that have passed, and returns whether the group has them."""
+        """`send_counts` must report all locally allowed requests, and return whether the group received them."""
         self._backend = backend
         self._send_counts = send_counts
         self._prefix = b"%b%b:" % (RESERVATION, os.urandom(8).hex().encode())
-        self._reservations: list[Reservation] = []  # all that the group may have; the last one is in use
+        self._reservations: list[Reservation] = []  # all that may exist in the group; the last one is in use
         self._renewed_at = 0.0
         self._wanted_at = 0.0
         self._task: asyncio.Task[None] | None = None
         self._is_closed = False
         self.grants: tuple[Grant, ...] = (NO_GRANT,)
 
-    # ------------------------------------------------------------------------------------------------------ any thread
+    # ------------------------------------------------------------------------------------------ called from any thread
 
     def want(self, now: float) -> None:
         """Record a request that could use credit. Two such requests within `IDLE_S` make the process reserve credit.
 
-        A single request reserves none, since its process may exit without releasing the reservation.
+        A single request does not, because a short-lived process might exit without releasing its reservation.
         """
         last, self._wanted_at = self._wanted_at, now
         if self._task is None and last and now - last < IDLE_S:
@@ -157,7 +156,7 @@ class Credit:
             self._task = None
 
     async def _review(self) -> float:
-        """Renew this process's reservation, and adjust it towards an equal part of all credit.
+        """Renew this process's reservation, and adjust it towards an equal share of the total credit.
 
         Returns the seconds until the next review.
         """
@@ -184,7 +183,7 @@ class Credit:
     async def _list(self) -> tuple[int, int, int]:
         """List the reservations of all processes.
 
-        Returns the units that other processes leave free, the units of an equal part, and the number of listed locks.
+        Returns the units that other processes leave free, the units in an equal share, and the number of locks listed.
         """
         try:
             held = await self._backend.query_async(holders_command(RESERVATION, RESERVATION[:-1] + b";"), None)
@@ -206,7 +205,7 @@ class Credit:
         del self._reservations[MAX_RESERVATIONS:-1]
         if not await self._send(locks.TAKE, reservation):
             raise Timeout("the reservation was withdrawn with its connection")
-        if now_s() >= self._renewed_at + USABLE_S:  # the former reservation may have expired first
+        if now_s() >= self._renewed_at + USABLE_S:  # the previous reservation may already have expired
             self._lower(0)
         self._reservations.append(self._reservations.pop(0))
         self._extend(asked_at)
@@ -223,7 +222,7 @@ class Credit:
     async def _release(self) -> None:
         self._lower(0)
         self._renewed_at = 0.0
-        with contextlib.suppress(TenureError):  # the reservation expires
+        with contextlib.suppress(TenureError):  # on failure, the reservation simply expires
             if await self._send_counts():
                 await self._drop_reservations(keep=0)
 
@@ -244,7 +243,7 @@ class Credit:
             grant.until = asked_at + USABLE_S
 
     def _lower(self, units: int) -> None:
-        """Reduce all grants to at most `units`. They change in place, so limits that use them see that at once."""
+        """Reduce all grants to at most `units`. They are updated in place, so the change takes effect immediately."""
         kept = [NO_GRANT]
         for grant in self.grants[1:]:
             grant.units = min(grant.units, units) if kept[-1].units < units else 0

@@ -1,8 +1,7 @@
-"""Publishes which rate limits refuse requests, for the admin page and the metrics.
+"""Publishes which rate limits are refusing requests, for the admin page and the metrics.
 
-To publish a limit, a process posts a *notice*: it takes a lock in the store that no client waits for, and whose name
-states the limit. The admin page lists these locks. A process posts few notices, because refusals come in floods and the
-clients choose the keys.
+A process publishes a limit by posting a *notice*: a lock that no client waits for, whose name identifies the limit. The
+admin page lists these locks. Notices are throttled, because refusals come in floods and clients control the keys.
 
 Not every refusal reaches `note_refusal`: the limiter's compiled fast path (`LimitShortcut`) only counts its refusals.
 But that path handles neither the first refusal in a limit's time window, nor one whose cached count is more than half a
@@ -32,10 +31,10 @@ if TYPE_CHECKING:
 
 __all__ = ["PREFIX", "RefusingLimit", "note_refusal", "refusing_limit_of"]
 
-PREFIX = b"\0refusing:"  # then the window's length in milliseconds, the limit and the key
+PREFIX = b"\0refusing:"  # lock name prefix, followed by the window length in milliseconds, the limit and the key
 SHOWN_S = 60.0
 PERIOD_S = 20.0
-MAX_POSTED = 10  # by one process in one period
+MAX_POSTED = 10  # notices per process and period
 
 
 class RefusingLimit(NamedTuple):
@@ -48,7 +47,7 @@ class RefusingLimit(NamedTuple):
 
 
 def note_refusal(backend: Backend, name: Name, limit: int) -> None:
-    """Count a refused request, and post its limit's notice unless that was done recently. Any thread; takes no lock."""
+    """Count a refusal, and post a notice for its limit unless one was posted recently. Thread-safe and lock-free."""
     activity = activity_of(backend)
     count(activity.limit_refusals)
     posted, until = activity.posted_limits
@@ -61,12 +60,12 @@ def note_refusal(backend: Backend, name: Name, limit: int) -> None:
 
 async def post(backend: Backend, name: Name, limit: int) -> None:
     notice = b"%b%d:%d:%b" % (PREFIX, window_ms(name[1]), limit, name[0])
-    with contextlib.suppress(TenureError):  # the next period posts it again
+    with contextlib.suppress(TenureError):  # retried in the next period
         await backend.send_async(notice_request(locks.TAKE, notice[:MAX_NAME], SHOWN_S), None)
 
 
 def refusing_limit_of(held: Held) -> RefusingLimit | None:
-    """Decode a held lock as the notice of a refusing limit. Returns None if the name does not have that form."""
+    """Decode a held lock as a refusal notice. Returns None if its name has the wrong format."""
     try:
         per_ms, limit, key = held.name.removeprefix(PREFIX).split(b":", 2)
         return RefusingLimit(key, int(limit), int(per_ms) / 1000, max(0.0, SHOWN_S - held.left_s))

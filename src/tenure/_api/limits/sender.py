@@ -1,14 +1,14 @@
-"""`Sender`: the task that sends a process's rate-limit counts to the group, and answers the callers that wait.
+"""`Sender`: the task that sends a process's rate-limit counts to the group, and answers waiting callers.
 
-The Raft group has a counter for each *window* (period) of a limit, and a `Window` is what this process knows of it. A
-process may let some requests pass before the group has counted them: its *share* of the limit. For that it reserves
-*credit*, a fraction of every limit, by holding a lock in the group.
+The Raft group has a counter for each *window* (period) of a limit, and a `Window` is this process's view of it. A
+process may allow some requests, its *share* of the limit, before the group has counted them. To get a share, it
+reserves *credit*, a fraction of every limit, by holding a lock in the group.
 
 A `Question` is a request that waits for the group's decision. A *procedure* is a generator of reads and writes, such as
 `count_together`.
 
-The task runs on tenure's background thread, and exists only while there is work. It works in *rounds*: all work that
-arrives during one round shares the next. Callers hand work over by atomic operations on sets and queues.
+The task runs on tenure's background thread, and exists only while there is work. It works in *rounds*: everything that
+arrives during one round is batched into the next. Callers submit work with atomic operations on sets and queues.
 """
 
 from __future__ import annotations
@@ -38,13 +38,13 @@ __all__ = ["NO_ANSWER", "Sender"]
 
 logger = get_logger("tenure.limits")
 
-PAUSE_S = 0.05  # between two rounds, unless a caller waits or a share is running out
-LONG_PAUSE_S = 0.5  # between two writes of a counter that is far from its limit
-BUSY_WRITES, MAX_STRETCH = 25, 4  # writes a second above which `write_pause_s` is stretched; the largest factor
-BATCH = 500  # windows in one round
-MAX_CAREFUL = 32  # windows in one round that `count_carefully` handles, each with its own requests
+PAUSE_S = 0.05  # the pause between rounds, unless a caller is waiting or a share is running out
+LONG_PAUSE_S = 0.5  # how often to update a counter that is far from its limit
+BUSY_WRITES, MAX_STRETCH = 25, 4  # above this many writes a second, `write_pause_s` grows by up to this factor
+BATCH = 500  # the maximum number of windows per round
+MAX_CAREFUL = 32  # the maximum per round for `count_carefully`, which needs separate requests for each window
 ROUND_TRIPS = 8  # how many durations `round_trips_s` keeps
-DAMAGED = ("not_an_integer", "wrong_type")  # the reasons of errors that concern one counter
+DAMAGED = ("not_an_integer", "wrong_type")  # error reasons that affect only a single counter
 NO_ANSWER = "limit: the group had to count this request, and did not answer in time"
 
 
@@ -54,8 +54,8 @@ class Sender:
     Attributes:
         windows: the current window of each limit.
         unsent: the windows whose counts will be sent.
-        silent_since: since when the sender has waited for an answer; -inf after a failure, inf if it is not waiting.
-        heard_at: when the group last answered a request. A round may have many.
+        silent_since: when the sender began waiting for an answer; -inf after a failure, inf if it is not waiting.
+        heard_at: when the group last answered a request. One round can involve many requests.
         round_trips_s: how long the last few writes took.
     """
 
@@ -68,7 +68,7 @@ class Sender:
         self.heard_at = -math.inf
         self.round_trips_s: tuple[float, ...] = ()
         self.is_closed = False
-        self._pressing: set[Window] = set()  # for the next round
+        self._pressing: set[Window] = set()  # windows to send in the next round
         self._questions: collections.deque[Question] = collections.deque()
         self._begun: collections.deque[Window] = collections.deque()
         self._is_resting = True
@@ -78,14 +78,14 @@ class Sender:
         self._wakeup: asyncio.Event | None = None
         self._task: asyncio.Task[None] | None = None
         self._has_warned = False
-        self._seen = (-math.inf, 0)  # an instant, and the store's version then
+        self._seen = (-math.inf, 0)  # the last (time, store version) sample, for estimating the write rate
 
-    # ------------------------------------------------------------------------------------------------------ any thread
+    # ------------------------------------------------------------------------------------------ called from any thread
 
     def begin(self, window: Window, ended: Window | None) -> Window:
         """Make `window` the current window of its limit in place of `ended`, and return it.
 
-        If another caller was faster, return that caller's window.
+        If another caller won the race, return its window instead.
         """
         self._begun.append(window)
         if ended is not None:
@@ -101,7 +101,7 @@ class Sender:
 
     def queue(self, window: Window, *, is_pressing: bool) -> None:
         """Queue a window's counts for sending: in the next round if `is_pressing`, else within `LONG_PAUSE_S`."""
-        if self._is_resting:  # also beforehand, in case the caller is interrupted below
+        if self._is_resting:  # start the task up front as well, in case the caller is interrupted below
             background().post(self._start)
         self.unsent.add(window)
         if is_pressing:
@@ -110,7 +110,7 @@ class Sender:
             background().post(self._start)
 
     def hurry(self, window: Window) -> None:
-        """Wake the task, so that it sends the counts of `window` at once."""
+        """Wake the task to send the counts for `window` immediately."""
         self._pressing.add(window)
         background().post(self._wake)
 
@@ -173,7 +173,8 @@ class Sender:
                     timer = asyncio.get_running_loop().call_later(self._pause_s(), wakeup.set)
                     await wakeup.wait()
                     timer.cancel()
-                self._is_resting = True  # first, so that a caller either sees this or is seen
+                # Set before checking for work, so that a concurrent caller's work is not missed.
+                self._is_resting = True
                 if not has_more_to_forget and not self._has_work():
                     return
                 self._is_resting = False
@@ -185,8 +186,8 @@ class Sender:
     def _pause_s(self) -> float:
         """Return the pause before the next round.
 
-        Where each write makes work for all of the store's processes (the backend then sets `write_pause_s`), the pause
-        grows with the store's write rate.
+        On backends where each write adds load on all processes (those that set `write_pause_s`), the pause grows with
+        the store's write rate.
         """
         if not (min_pause_s := self._backend.traits.write_pause_s) or (view := self._backend.view()) is None:
             return PAUSE_S
@@ -221,7 +222,7 @@ class Sender:
 
     async def _round(self, batch: Batch) -> bool:
         """Send the counts and questions of one batch. Returns whether the group has answered all requests."""
-        self.unsent.difference_update(batch)  # before the counts are read, so that a later request queues its window
+        self.unsent.difference_update(batch)  # before reading the counts, so that later requests requeue the window
         if not (jobs := self._plan(batch)):
             return True
         self.silent_since = min(self.silent_since, now_s())
@@ -231,7 +232,9 @@ class Sender:
             else:
                 is_answered = all(await asyncio.gather(*itertools.starmap(self._perform, jobs)))
         finally:
-            self._questions.extendleft([question for questions in batch.values() for question in reversed(questions) if question.is_open])
+            self._questions.extendleft(
+                [question for questions in batch.values() for question in reversed(questions) if question.is_open]
+            )
         self.silent_since = math.inf if is_answered else -math.inf
         if is_answered and self._has_warned:
             self._has_warned = False
@@ -239,7 +242,7 @@ class Sender:
         return is_answered
 
     def _plan(self, batch: Batch) -> list[tuple[Batch, Steps[None]]]:
-        """Choose the cheapest procedure for each window. Returns pairs of some windows and their procedure."""
+        """Choose the cheapest procedure for each window. Returns a list of (windows, procedure) pairs."""
         now, grant = now_s(), self.credit.grants[-1]
         together: Batch = {}
         looks: Batch = {}
@@ -248,7 +251,7 @@ class Sender:
             if window.end <= now and (window.seen_at or window.slides or not questions):
                 for question in questions:
                     question.answer(None)
-                if window.slides and window.unconfirmed():  # a fixed window's would count against the next one
+                if window.slides and window.unconfirmed():  # late counts for a fixed window would hit the next one
                     together[window] = []
             elif not questions:
                 if window.unconfirmed():
@@ -272,7 +275,7 @@ class Sender:
     async def _perform(self, batch: Batch, steps: Steps[None]) -> bool:
         try:
             await counters.perform_async(self._backend, self._noting_answers(steps), None)
-        except Exception as error:  # noqa: BLE001 - it goes to the callers
+        except Exception as error:  # noqa: BLE001 - passed on to the callers
             return self._fail(batch, error)
         now = now_s()
         for window, questions in batch.items():
@@ -310,7 +313,7 @@ class Sender:
         if not self.is_closed and not isinstance(error, Closed):
             self._report(f"rate limits cannot be counted in the group: {error}")
         self.silent_since = -math.inf
-        if isinstance(error, Timeout | OutcomeUnknown):  # a caller without a deadline waits as long as one write does
+        if isinstance(error, Timeout | OutcomeUnknown):  # callers without a deadline time out when a write does
             questions = [waiter for waiter in (*questions, *self._questions.copy()) if not waiter.has_deadline]
             error = Timeout(f"{NO_ANSWER}: {error}")
         for question in questions:
@@ -334,7 +337,7 @@ class Sender:
             self._questions.popleft().answer(Closed("the store is closed"))
 
     def _forget_some(self) -> bool:
-        """Drop a bounded number of ended windows, so that other tasks do not stall. Returns whether more may remain."""
+        """Drop expired windows, in batches so that other tasks do not stall. Returns whether more may remain."""
         for _ in range(min(len(self._begun), 2 * BATCH)):
             window = self._begun.popleft()
             heapq.heappush(self._ends, (window.end, id(window), window))
