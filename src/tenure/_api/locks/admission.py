@@ -80,8 +80,8 @@ def count_ahead(permits: list[Held], token: int, size: int) -> int:
     later caller whose size exceeds `size` may have entered although the semaphore is full for this caller. If there is
     such a caller, all other permits count.
     """
-    later = [one for one in permits if one.token > token]
-    return len(permits) - 1 - (len(later) if all(size_of(one) <= size for one in later) else 0)
+    later = [permit for permit in permits if permit.token > token]
+    return len(permits) - 1 - (len(later) if all(size_of(permit) <= size for permit in later) else 0)
 
 
 class Attempt:
@@ -96,8 +96,8 @@ class Attempt:
     def __init__(self, waiters: Sequence[Waiter], on_release: Callable[[Acquisition], object]) -> None:
         """Any thread calls `on_release`, once a permit has been released or left to expire."""
         self._waiters, self._on_release = waiters, on_release
-        self._terms = min((one.terms for one in waiters), key=lambda terms: terms.ttl_ms)
-        self._size, self._deadline = waiters[0].size, max(one.deadline for one in waiters)
+        self._terms = min((waiter.terms for waiter in waiters), key=lambda terms: terms.ttl_ms)
+        self._size, self._deadline = waiters[0].size, max(waiter.deadline for waiter in waiters)
         self._backend = self._terms.backend
         self.permits: dict[Waiter, Acquisition] = {}
 
@@ -137,8 +137,8 @@ class Attempt:
 
     def take_if_vacant(self) -> Steps[Listing]:
         """Like `take`, but only if a first listing shows a vacancy and an empty queue."""
-        seen = yield from self.look()
-        return seen if seen.has_waiters or len(seen.permits) >= self._size else (yield from self.take())
+        listing = yield from self.look()
+        return listing if listing.has_waiters or len(listing.permits) >= self._size else (yield from self.take())
 
     def take(self) -> Steps[Listing]:
         """Take the permits, list the semaphore, and release those permits that have too many ahead of them."""
@@ -148,14 +148,14 @@ class Attempt:
         was_quick = now_s() < began + self._terms.certain_s  # otherwise a member of 01a181e4 may have omitted one
         for permit in permits:
             renewals().keep(permit)
-        seen = yield from self._look_promptly()
-        listed = {one.token for one in seen.permits}
+        listing = yield from self._look_promptly()
+        listed = {one.token for one in listing.permits}
         confirmed = [
             one
             for one in permits
             if one.token in listed
             if len(listed) <= self._size
-            or (was_quick and count_ahead(seen.permits, one.token, self._size) < self._size)
+            or (was_quick and count_ahead(listing.permits, one.token, self._size) < self._size)
         ]
         if confirmed and self._backend.traits.may_lose_renewals:
             confirmed = yield from self._take_again(confirmed)
@@ -168,7 +168,7 @@ class Attempt:
                 permit.block.entries.clear()
             yield together([(give_back, give_back_async, (one,)) for one in surplus])
             self.permits = {waiter: one for waiter, one in self.permits.items() if one in admitted}
-        return seen
+        return listing
 
     def _new_permit(self, waiter: Waiter) -> Acquisition:
         shared = waiter.terms
@@ -203,9 +203,9 @@ class Attempt:
         margin_s = self._terms.ttl_ms / 1000 - self._terms.certain_s
         ends_at = max(self._deadline, now_s()) + acquisitions.GRACE_S
         while (asked := now_s()) < ends_at:
-            seen = yield from self.look()
+            listing = yield from self.look()
             if now_s() < asked + margin_s:
-                return seen
+                return listing
         raise Timeout(f"the group answers too slowly for the `ttl` of {self._terms}: try again, or pass a longer one")
 
 
@@ -233,5 +233,5 @@ def advance(steps: Steps[Listing], result: object) -> Step | Listing:
     try:
         return steps.send(result)
     except StopIteration as end:
-        seen: Listing = end.value
-        return seen
+        listing: Listing = end.value
+        return listing

@@ -122,14 +122,14 @@ class LockObject(Generic[L]):
         """Return a new acquisition for `entry`, or None if the caller is inside this lock and has re-entered it."""
         terms = self._terms
         terms.backend.attach()
-        own = self._latest()
-        if own is not None and not own.is_over():
+        latest = self._latest()
+        if latest is not None and not latest.is_over():
             caller = Caller()
-            is_inside = own.block.has_inside(caller)
+            is_inside = latest.block.has_inside(caller)
             if is_inside and reenters:
-                own.block.add(entry)
+                latest.block.add(entry)
                 return None
-            self._check_wait(own, caller, deadline, is_inside=is_inside, blocks=blocks)
+            self._check_wait(latest, caller, deadline, is_inside=is_inside, blocks=blocks)
             if deadline <= now_s():
                 raise terms.held()
         elif (other := renewals().holding.get((terms.backend, terms.name))) is not None and not other.is_over():

@@ -58,9 +58,9 @@ async def revoke_async(
 ) -> bool:
     """The asyncio form of `revoke`."""
     check_arguments(token, force)
-    deadline, question = deadline_of(timeout_s), holders_command(name, name + b"\0")
+    deadline, command = deadline_of(timeout_s), holders_command(name, name + b"\0")
     with explaining_refusals(force):
-        owner = owner_from(await spans.query_async(backend, question, timeout_s)) if force else None
+        owner = owner_from(await spans.query_async(backend, command, timeout_s)) if force else None
         answer = await spans.send_async(backend, request_for(name, token, force), left_of(deadline))
     return is_revoked(answer) or (owner is not None and owner.token == token)
 

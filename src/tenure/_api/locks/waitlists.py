@@ -174,12 +174,12 @@ class Waitlist:
 
     async def _admit_at_once(self, party: Party) -> None:
         """Fill the vacancies of one listing. Later vacancies may belong to callers of other processes."""
-        seen = None
-        while party.waiters and seen is None:
-            seen = await self._look(party)
-        if seen is None or seen.has_waiters:
+        listing = None
+        while party.waiters and listing is None:
+            listing = await self._look(party)
+        if listing is None or listing.has_waiters:
             return
-        held = len(seen.permits)
+        held = len(listing.permits)
         while party.waiters:
             if chosen := party.next_for(held):
                 held += len(chosen)
@@ -218,16 +218,16 @@ class Waitlist:
 
     async def _admit_in_turn(self, party: Party, turn: Acquisition) -> Outcomes:
         """Admit waiters until none is left or the turn is lost. Returns the last outcomes, for after the release."""
-        pause_s, seen = FIRST_POLL_S, None
+        pause_s, listing = FIRST_POLL_S, None
         while party.waiters and await keep_turn(turn):
-            if seen is None:
+            if listing is None:
                 self._released.clear()
-                seen = await self._look(party)
+                listing = await self._look(party)
                 continue
             released = {self._released.popleft() for _ in range(len(self._released))}
-            seen = seen._replace(permits=[one for one in seen.permits if one.token not in released])
-            if chosen := party.next_for(len(seen.permits)):
-                outcomes, seen = await self._attempt(chosen)
+            listing = listing._replace(permits=[one for one in listing.permits if one.token not in released])
+            if chosen := party.next_for(len(listing.permits)):
+                outcomes, listing = await self._attempt(chosen)
                 if not party.waiters:
                     return outcomes
                 self._answer(outcomes)
@@ -236,9 +236,9 @@ class Waitlist:
                     continue
                 self._note_waiting([one for one in chosen if one in party.waiters])
                 self._released.clear()  # the surplus permits are no vacancies
-                seen = None
+                listing = None
             if not await self._notifier.wait_for_async(lambda: self._released, min(pause_s, turn.terms.pause_s)):
-                pause_s, seen = min(pause_s * POLL_GROWTH, MAX_POLL_S), None
+                pause_s, listing = min(pause_s * POLL_GROWTH, MAX_POLL_S), None
         return {}
 
     # -------------------------------------------------------------------------------------------------------- requests
@@ -247,26 +247,26 @@ class Waitlist:
         """List the semaphore. Returns None after an error, which the party's first waiter gets."""
         attempt = Attempt([first := party.first], self.note_release)
         try:
-            seen = await attempt.run_async(attempt.look())
+            listing = await attempt.run_async(attempt.look())
         except Exception as error:  # noqa: BLE001 - the caller raises it
             self._answer({first: error})
             return None
         self._answered_at = now_s()
-        return seen
+        return listing
 
     async def _attempt(self, chosen: list[Waiter]) -> tuple[Outcomes, Listing | None]:
         """Take permits. The waiters that get a permit or an error leave their party. The others stay in it."""
         self._in_queue.difference_update(chosen)
-        attempt, seen = Attempt(chosen, self.note_release), None
+        attempt, listing = Attempt(chosen, self.note_release), None
         outcomes: Outcomes
         try:
-            seen = await attempt.run_async(attempt.take())
+            listing = await attempt.run_async(attempt.take())
             outcomes, self._answered_at = dict(attempt.permits), now_s()
         except Exception as error:  # noqa: BLE001 - the callers raise it
             outcomes = dict.fromkeys(chosen, error)
         for waiter in outcomes:
             self._remove(waiter)
-        return outcomes, seen
+        return outcomes, listing
 
     # --------------------------------------------------------------------------------------------------------- answers
 

@@ -242,10 +242,10 @@ class ChangeReader:
             self.round = interest.round  # read first, so `version` includes every change that this round counts
         version = watching.journal_version(self._view)
         try:
-            found = watcher.take(PAGE)
+            entries = watcher.take(PAGE)
         except watching.Forgotten:
             self.position = max(self.position, watcher.position)
             raise Compacted(FORGOTTEN) from None
-        changes = [Change(key, value, written, number) for written, number, key, value in found]
+        changes = [Change(key, value, written, number) for written, number, key, value in entries]
         position = watcher.position
-        return ChangePage(changes, position, bool(found) and position[0] < version)
+        return ChangePage(changes, position, bool(entries) and position[0] < version)
