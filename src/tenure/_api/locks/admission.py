@@ -1,17 +1,16 @@
-"""`Attempt`: how callers take permits of a semaphore. Semaphores are built from plain locks alone.
+"""`Attempt`: the algorithm for acquiring semaphore permits, which uses only plain locks.
 
-A *permit* is a lock with a name of its own: the semaphore's name, a zero byte, the caller's size and a random number.
-The caller takes it first, and then lists the permits. The *size* is the number of permits that the caller allows. The
-caller enters if fewer permits than that are ahead of its own. Of any callers that are inside together, the last to take
-its permit has seen all the others. Safety rests on that alone. A listing omits a permit only once the log has decided
-its expiry, so the callers' TTLs and delays do not matter. Callers that take their permits together share the listing.
+A *permit* is a lock with a unique name: the semaphore's name, a zero byte, the caller's *size* (the number of permits
+that it allows) and a random number. The caller first takes its permit and then lists all permits. It enters if fewer
+than *size* permits are ahead of its own. This is safe because, among callers that are inside at the same time, the last
+to take its permit has seen all the others. A listing omits a permit only once its expiry is in the log, so the callers'
+TTLs and delays do not matter. Callers that take their permits together share one listing.
 
 The *queue* is one more lock, whose name ends with the zero byte. Callers that find the semaphore full, or the queue
 taken, wait for that lock; see `waitlists`.
 
-An *acquisition* is the object for one attempt to hold a lock. A lock's *token* is higher than those of locks that were
-granted earlier. A *listing* is the result of a query for a semaphore's locks. The steps are generators that yield their
-calls, so they are written once for threads and for asyncio.
+Each lock's *token* is higher than those of all locks granted before it. The steps are generators that yield their
+calls, so the same code serves threads and asyncio.
 """
 
 from __future__ import annotations
@@ -41,13 +40,13 @@ __all__ = ["Attempt", "Listing", "listing_command", "listing_from"]
 
 T = TypeVar("T")
 
-# A call in its blocking and its asyncio form, and its arguments.
+# (blocking function, asyncio function, arguments)
 Step: TypeAlias = "tuple[Callable[..., Any], Callable[..., Awaitable[Any]], tuple[Any, ...]]"
 Steps: TypeAlias = "Generator[Step, Any, T]"
 
 
 class Listing(NamedTuple):
-    """A semaphore's held permits, in the order of their tokens, and whether a caller waits in its queue."""
+    """A semaphore's held permits in token order, and whether any caller is waiting in its queue."""
 
     permits: list[Held]
     has_waiters: bool
@@ -61,7 +60,7 @@ def listing_command(queue: Terms) -> list[bytes]:
 def listing_from(queue: Terms, reply: list[Any]) -> Listing:
     """Decode the reply to `listing_command`.
 
-    The reply also has the locks of semaphores whose names extend this name by a zero byte. Those are left out.
+    The reply can include other semaphores whose names start with this name and a zero byte. Those are filtered out.
     """
     own = [held_from(one) for one in reply if one[0].rpartition(b"\0")[0] == queue.family]
     permits = sorted((one for one in own if one.name != queue.name), key=lambda one: one.token)
@@ -85,16 +84,16 @@ def count_ahead(permits: list[Held], token: int, size: int) -> int:
 
 
 class Attempt:
-    """One attempt to take a permit for each of `waiters`, which have the same size. It never waits for a vacancy.
+    """One attempt to take a permit for each of `waiters`, which must have the same size. Never waits for a vacancy.
 
-    Give one of its steps to `run` or `run_async`. If they raise, no permit stays held.
+    Pass `look()`, `take()` or `take_if_vacant()` to `run` or `run_async`. On an exception, all permits are released.
 
     Attributes:
-        permits: the acquisitions that are not released yet. After the steps, those of the waiters that may enter.
+        permits: the acquisitions that have not been released. After a run, only admitted waiters have one.
     """
 
     def __init__(self, waiters: Sequence[Waiter], on_release: Callable[[Acquisition], object]) -> None:
-        """Any thread calls `on_release`, once a permit has been released or left to expire."""
+        """`on_release` is called, from any thread, when a permit has been released or left to expire."""
         self._waiters, self._on_release = waiters, on_release
         self._terms = min((waiter.terms for waiter in waiters), key=lambda terms: terms.ttl_ms)
         self._size, self._deadline = waiters[0].size, max(waiter.deadline for waiter in waiters)
@@ -102,7 +101,7 @@ class Attempt:
         self.permits: dict[Waiter, Acquisition] = {}
 
     def run(self, steps: Steps[Listing]) -> Listing:
-        """Make the calls of `steps`, and return their latest listing."""
+        """Perform the calls that `steps` yields, and return the final listing."""
         try:
             step = advance(steps, None)
             while not isinstance(step, Listing):
@@ -130,7 +129,7 @@ class Attempt:
             raise renewals().refusal() from None
 
     def look(self) -> Steps[Listing]:
-        """List the semaphore, and take nothing."""
+        """List the semaphore's permits without taking one."""
         limit_s = max(0.0, self._deadline - now_s()) + acquisitions.GRACE_S
         reply = yield self._backend.query, self._backend.query_async, (listing_command(self._terms), limit_s)
         return listing_from(self._terms, reply)
@@ -145,7 +144,7 @@ class Attempt:
         began = now_s()
         permits = list(map(self._new_permit, self._waiters))
         yield together([(one.take, one.take_async, (self._deadline,)) for one in permits])
-        was_quick = now_s() < began + self._terms.certain_s  # otherwise a member of 01a181e4 may have omitted one
+        was_quick = now_s() < began + self._terms.certain_s  # otherwise release 01a181e4 may omit a permit
         for permit in permits:
             renewals().keep(permit)
         listing = yield from self._look_promptly()
@@ -194,11 +193,11 @@ class Attempt:
         return [one for one, answer in zip(permits, answers, strict=True) if locks.decode(answer) == one.token]
 
     def _look_promptly(self) -> Steps[Listing]:
-        """List the semaphore, repeating until an answer is fast enough to trust. Raises `Timeout` if none is.
+        """List the permits, retrying until an answer arrives fast enough to trust. Raises `Timeout` if none does.
 
-        A server of the older release 01a181e4 decides by its own clock which permits have expired. If it stalls just
-        before it lists them, it omits permits that were renewed meanwhile. A holder stops some time before its TTL
-        ends. So a listing that takes less than that margin omits no holder with the same TTL.
+        Release 01a181e4 uses the server's clock to decide which permits have expired. If the server stalls just before
+        listing them, it omits permits that were renewed during the stall. A holder gives up some time before its TTL
+        ends, so a listing that takes less than that margin cannot omit a holder with the same TTL.
         """
         margin_s = self._terms.ttl_ms / 1000 - self._terms.certain_s
         ends_at = max(self._deadline, now_s()) + acquisitions.GRACE_S
@@ -219,7 +218,7 @@ def call_each(steps: list[Step]) -> list[Any]:
 
 
 async def call_each_async(steps: list[Step]) -> list[Any]:
-    if len(steps) == 1:  # it needs no task
+    if len(steps) == 1:  # avoid creating a task
         return [await steps[0][1](*steps[0][2])]
     results = await asyncio.gather(*(call(*arguments) for _, call, arguments in steps), return_exceptions=True)
     for result in results:

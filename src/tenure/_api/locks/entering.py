@@ -1,7 +1,7 @@
-"""`Entering`: what a semaphore's caller does in its own thread or task, until it has a permit.
+"""`Entering`: the part of acquiring a semaphore permit that runs in the caller's own thread or task.
 
-The first few callers of a process make one attempt by themselves, so a semaphore with vacancies costs no change of
-thread. All others, and those that fail, wait on the process's *waitlist*; see `waitlists`.
+The first few callers in a process each make one direct attempt, so an uncontended semaphore needs no thread switch. All
+other callers, and those whose attempt fails, join the process's *waitlist*; see `waitlists`.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ if TYPE_CHECKING:
 
 __all__ = ["Entering"]
 
-MAX_TRYING = 8  # each of them lists the permits of the others
+MAX_TRYING = 8  # limits concurrent direct attempts, since each one lists the others' permits
 BLOCKS_ITS_HOLDERS = (
     "waiting for this semaphore would block the thread that the callers ahead need: use `async with aio.semaphore(...)`"
 )
 
 
 class Entering:
-    """One caller's way into a semaphore, for a single call of `run` or `run_async`.
+    """Acquires a permit for one caller. Each instance serves a single call to `run` or `run_async`.
 
-    `terms`, the validated arguments, has the name of the semaphore's queue lock and the TTL of the permit.
+    `terms` holds the name of the semaphore's queue lock and the TTL of the permit.
     """
 
     def __init__(self, terms: Terms, size: int, entry: Entry, deadline: float) -> None:
@@ -90,7 +90,7 @@ class Entering:
         return True
 
     def _stops_tasks(self) -> bool:
-        """Whether waiting would block asyncio tasks of this thread that hold all permits, or that wait ahead."""
+        """Whether blocking this thread would stall asyncio tasks that hold all permits or are ahead in the queue."""
         caller, terms = self._waiter.block.caller, self._terms
         permits = [
             one.block
@@ -104,7 +104,7 @@ class Entering:
         )
 
     def _own_permit(self) -> Acquisition | None:
-        """Return the permit of the caller's own attempt. Raises `LockHeld` if there is none and no time to wait."""
+        """Return the permit from the direct attempt, if any. Raises `LockHeld` if it failed and the time is up."""
         permit = self._attempt.permits.get(self._waiter)
         if permit is None and now_s() >= self._deadline:
             raise self._terms.held()
@@ -113,11 +113,11 @@ class Entering:
     def _collect(self) -> Acquisition | None:
         """Return the permit that the waitlist has taken, or raise its error.
 
-        None: the caller has hung; it begins again.
+        Returns None if the caller was too slow to collect the permit, and has to start over.
         """
         outcome = self._waiter.collect()
         if isinstance(outcome, Exception):
-            self._waiter.outcome = None  # the error would refer to itself through its traceback
+            self._waiter.outcome = None  # avoid a reference cycle through the error's traceback
             refusal = renewals().refusal()
             try:
                 raise refusal if isinstance(outcome, Closed) and isinstance(refusal, SystemExit) else outcome

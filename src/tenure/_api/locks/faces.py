@@ -1,8 +1,7 @@
-"""`Lock` and `AsyncLock`: the lock objects that users enter.
+"""`Lock` and `AsyncLock`: the public lock objects.
 
 An *entry* is one `with` or `acquire`, and a *block* is the code that runs while the lock is held. Each entry that is
-not nested makes its own *acquisition*, the object for one attempt to hold the lock. The *group* is the Raft group that
-grants the lock. `Renewals` renews the acquisitions on the background thread, which runs tenure's own tasks.
+not nested creates an `Acquisition`, which `Renewals` renews on tenure's background thread.
 """
 
 from __future__ import annotations
@@ -46,17 +45,17 @@ R = TypeVar("R")
 
 ACQUIRED_INSIDE = "stays held after its `with`, because it was acquired again inside: call `release` for that `acquire`"
 BLOCKS_ITS_HOLDER = "waiting for this lock would block the thread that its holder needs: use `async with aio.lock(...)`"
-LEAVING_S = 3.0  # how long a caller waits for its release; the background thread goes on after that
+LEAVING_S = 3.0  # how long a caller waits for a release before leaving it to the background thread
 NOT_HELD = "this lock object is not held: call `release` once for each `acquire`"
 
 
 class LockObject(Generic[L]):
-    """The base of `Lock` and `AsyncLock`. Any thread may use it, and a caller may be interrupted anywhere.
+    """Base class of `Lock` and `AsyncLock`. Thread-safe, and safe to interrupt at any point.
 
-    The acquisitions of one object form a chain. An acquisition that the group has granted is appended, by one atomic
-    `setdefault`, if the previous acquisition is over. So the object admits one block at a time, even after a lock was
-    lost. While such a block still runs, a waiter releases its grant, so that other clients can enter, and asks again
-    after the block.
+    An object's acquisitions form a linked list. A granted acquisition is appended with an atomic `setdefault`, but only
+    if the previous one is over. The object therefore admits one block at a time, even after the lock was lost. If the
+    previous block is still running, a waiter releases its grant so that other clients can proceed, and tries again when
+    that block ends.
     """
 
     _new_loss: Callable[[Terms, Acquisition | None], L]
@@ -72,16 +71,16 @@ class LockObject(Generic[L]):
     ) -> None:
         self._terms = Terms(backend_of(coordinator), name, ttl, release_on_death=release_on_death)
         self._timeout_s = math.inf if timeout is None else as_seconds("timeout", timeout)
-        self._link: dict[None, Acquisition] = {}  # a link of the chain, with the latest acquisition or an earlier one
-        self._expected: dict[int, Entry] = {}  # by the frame whose `with` has looked up its exit
+        self._link: dict[None, Acquisition] = {}  # points into the list of acquisitions, but may lag behind its end
+        self._expected: dict[int, Entry] = {}  # pending `with` entries, keyed by the id of their frame
         self._losses: dict[Acquisition | None, L] = {}
 
     @property
     def token(self) -> int:
         """The fencing token of this object's latest acquisition; 0 before the first.
 
-        It is higher than the token of every earlier holder. Send it with requests to other systems, so that they can
-        refuse the late requests of a holder that has lost the lock.
+        It is higher than any earlier holder's token. Include it in requests to other systems, so that they can reject
+        late requests from a holder that has lost the lock.
         """
         return 0 if (acquisition := self._latest()) is None else acquisition.token
 
@@ -140,7 +139,7 @@ class LockObject(Generic[L]):
     def _check_wait(
         self, holder: Acquisition, caller: Caller, deadline: float, *, is_inside: bool, blocks: bool
     ) -> None:
-        """Guard against a deadlock with `holder`, an acquisition of this process that has the lock.
+        """Guard against a deadlock with `holder`, the acquisition in this process that holds the lock.
 
         Warn if the caller is about to wait for itself. Raise if it would block the thread that the holder's task needs.
         """
@@ -155,7 +154,10 @@ class LockObject(Generic[L]):
             raise InvalidArgument(BLOCKS_ITS_HOLDER) if deadline == math.inf else LockHeld(BLOCKS_ITS_HOLDER)
 
     def _keep(self, acquisition: Acquisition) -> bool:
-        """Begin the block of a granted acquisition. False: the previous block still runs, so release the grant."""
+        """Start a granted acquisition's block.
+
+        Returns False if the previous block is still running, in which case the caller must release the grant.
+        """
         renewals().keep(acquisition)
         if self._admit(acquisition):
             return True
@@ -164,14 +166,14 @@ class LockObject(Generic[L]):
         return False
 
     def _admit(self, acquisition: Acquisition) -> bool:
-        """Make a granted acquisition the current one, unless the previous block still runs. Returns whether it is."""
+        """Make a granted acquisition current and return True, unless the previous block is still running."""
         last = self._latest()
         link = self._link if last is None else last.successor
         if (last is not None and not last.is_over()) or link.setdefault(None, acquisition) is not acquisition:
             return last is acquisition
         self._link = link
         if self._losses:
-            early = self._losses.get(None)  # the program has read `lost` before the first block
+            early = self._losses.get(None)  # set if `lost` was accessed before the first acquisition
             if early is not None:
                 early.acquisition = acquisition
             self._losses = {} if early is None else {acquisition: early}
@@ -183,7 +185,7 @@ class LockObject(Generic[L]):
     def _fail(self, acquisition: Acquisition, entry: Entry, error: BaseException) -> None:
         renewals().abandon(acquisition)
         entry.exit = None
-        if acquisition.is_unwanted and isinstance(error, LockHeld):  # closing has taken it out of the queue
+        if acquisition.is_unwanted and isinstance(error, LockHeld):  # closing the store cancelled the wait
             raise renewals().refusal() from None
 
     # --------------------------------------------------------------------------------------------------------- leaving
@@ -191,7 +193,7 @@ class LockObject(Generic[L]):
     def _ended_acquisition(self, entry: Entry | None) -> Acquisition | None:
         """End an entry. Returns the acquisition if this was its last entry: the caller must then release the lock."""
         acquisition = self._latest()
-        if acquisition is None or not acquisition.here[0]:  # the parent process keeps an inherited one
+        if acquisition is None or not acquisition.here[0]:  # after a fork, the lock still belongs to the parent
             return None
         if entry is not None and entry.block is None:  # a subclass has called `__enter__`
             entry.exit, entry = None, None
@@ -200,7 +202,7 @@ class LockObject(Generic[L]):
         elif entry is not None and acquisition.block.continues(entry.block):
             logger.warning("%s %s", self._terms, ACQUIRED_INSIDE)
         if entry is not None:
-            entry.exit = None  # its callback would wake the background thread
+            entry.exit = None  # drop the weak reference, whose callback would wake the background thread
         return acquisition if is_last else None
 
     def _check_held(self) -> None:
@@ -209,10 +211,10 @@ class LockObject(Generic[L]):
 
 
 class Lock(LockObject[Loss]):
-    """A lock of the whole group, for `with` or as a decorator; get it as `kv.lock(name)`.
+    """A distributed lock, returned by `kv.lock(name)`. Use it in a `with` statement or as a decorator.
 
-    It is reusable, and admits one block at a time. A block may enter it again from the same thread, task and context.
-    Any thread may leave the block. The background thread renews it.
+    The object is reusable, and admits one holder at a time. `with` is reentrant within the same thread, task and
+    context, and any thread may exit the block. A background thread renews the lock while it is held.
     """
 
     _new_loss = Loss
@@ -223,7 +225,7 @@ class Lock(LockObject[Loss]):
         return self._loss()
 
     def owner(self, *, timeout: Duration | None = None) -> LockOwner | None:
-        """Return the `LockOwner` that holds the lock of this name, in any process, or None if the lock is free.
+        """Return the lock's current `LockOwner`, which can be any process, or None if the lock is free.
 
         Args:
             timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
@@ -236,22 +238,22 @@ class Lock(LockObject[Loss]):
         return owner_from(spans.query(self._terms.backend, self._question(), limit_s))
 
     def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:
-        """Revoke the lock from the holder with this token, in any process: the group refuses its further renewals.
+        """Revoke the lock from the holder with this token, in any process, so that it can no longer be renewed.
 
-        The lock passes on when its TTL ends, or when that holder releases it. The holder's `lost` is set before that,
-        but its block runs on. Only a receiver that checks fencing tokens can stop it.
+        The lock becomes free when its TTL expires or the holder releases it. The holder's `lost` event is set before
+        then, but its code keeps running. Only systems that check fencing tokens can reject its requests.
 
         Args:
-            token: the holder's token, as `owner` returns it.
-            force: free the lock at once. Use it only for a holder that is known to be dead: a live one learns of it at
-                its next renewal, and runs beside its successor until then.
+            token: the holder's token, as returned by `owner`.
+            force: free the lock immediately. Use this only if you know that the holder is dead. A live holder only
+                finds out at its next renewal, and until then runs concurrently with the next holder.
             timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
 
         Returns:
             Whether that holder had the lock. If not, nothing was changed.
 
         Raises:
-            Refused: the leader or the store's level is still that of an older release, as just after an upgrade.
+            Refused: the leader or the store's feature level is too old, for example just after an upgrade.
             Timeout: the request was not accepted in time, and has no effect.
             OutcomeUnknown: no answer came, so the holder may or may not be revoked.
         """
@@ -259,17 +261,17 @@ class Lock(LockObject[Loss]):
         return revoke(self._terms.backend, self._terms.name, token, limit_s, force=force)
 
     def acquire(self, *, timeout: Duration | None = None) -> Self:
-        """Take the lock, and hold it until `release`. Unlike `with`, it never re-enters.
+        """Acquire the lock and hold it until `release`. Unlike `with`, this is not reentrant.
 
         Args:
-            timeout: seconds to wait for the lock; 0: do not wait; None: the `timeout` that the lock was made with.
+            timeout: seconds to wait for the lock, or 0 to try without waiting. Defaults to the lock's own `timeout`.
 
         Returns:
-            This object. A failure raises an error, and never returns False.
+            The lock itself. On failure, this method raises an exception instead of returning False.
 
         Raises:
             LockHeld: another client still has the lock after `timeout`. It is a subclass of `Timeout`.
-            Timeout, OutcomeUnknown: the group has not answered one second after `timeout`. The lock is not held.
+            Timeout, OutcomeUnknown: the group still had not answered a second after `timeout`. The lock is not held.
         """
         self._enter(Entry(), self._deadline(timeout), reenters=False)
         return self
@@ -277,11 +279,11 @@ class Lock(LockObject[Loss]):
     def release(self) -> None:
         """Release the lock after `acquire`. Any thread or task may call it.
 
-        In an outage it returns after at most 3 s without an error, and the background thread completes the release.
+        During an outage, this returns within 3 s without raising, and a background thread completes the release.
 
-        Inside `with`, it releases the lock at once, unless an outer `with` still holds it. The end of the block then
-        releases nothing. So a lock that is acquired again inside the block needs a `release` of its own, and a
-        warning says so.
+        Inside a `with` block, this releases the lock immediately, unless an outer `with` still holds it. Leaving the
+        block then has no effect. If you acquire the lock again inside the block, you must also release it yourself;
+        tenure logs a warning if it is still held when the block ends.
 
         Raises:
             InvalidArgument: this object was not acquired, or was released already.
@@ -290,7 +292,7 @@ class Lock(LockObject[Loss]):
         self._leave(None)
 
     def __call__(self, function: Callable[P, R]) -> Callable[P, R]:
-        """Return a function that holds the lock while it calls `function`."""
+        """Decorate `function` so that each call holds the lock."""
         check_decorated(function, is_async=False)
 
         @functools.wraps(function)
@@ -337,10 +339,10 @@ class Lock(LockObject[Loss]):
 
 
 class AsyncLock(LockObject[AsyncLoss]):
-    """A lock of the whole group, for `async with` or as a decorator; get it as `kv.aio.lock(name)`.
+    """A distributed lock, returned by `kv.aio.lock(name)`. Use it in `async with` or as a decorator.
 
-    It is reusable, and admits one block at a time. A block may enter it again from the same task and context. Any task
-    or event loop may leave the block. The background thread renews it, also while the event loop is blocked.
+    The object is reusable, and admits one holder at a time. `async with` is reentrant within the same task and context,
+    and any task or event loop may exit the block. A background thread renews the lock, even if the loop is blocked.
     """
 
     _new_loss = AsyncLoss
@@ -351,7 +353,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         return self._loss()
 
     async def owner(self, *, timeout: Duration | None = None) -> LockOwner | None:  # noqa: ASYNC109
-        """Return the `LockOwner` that holds the lock of this name, in any process, or None if the lock is free.
+        """Return the lock's current `LockOwner`, which can be any process, or None if the lock is free.
 
         See `Lock.owner`.
         """
@@ -359,7 +361,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         return owner_from(await spans.query_async(self._terms.backend, self._question(), limit_s))
 
     async def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
-        """Revoke the lock from the holder with this token, in any process: the group refuses its further renewals.
+        """Revoke the lock from the holder with this token, in any process, so that it can no longer be renewed.
 
         See `Lock.revoke`.
         """
@@ -367,7 +369,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         return await revoke_async(self._terms.backend, self._terms.name, token, limit_s, force=force)
 
     async def acquire(self, *, timeout: Duration | None = None) -> Self:  # noqa: ASYNC109
-        """Take the lock, and hold it until `release`. Unlike `with`, it never re-enters. See `Lock.acquire`."""
+        """Acquire the lock and hold it until `release`. Unlike `with`, this is not reentrant. See `Lock.acquire`."""
         await self._enter(Entry(), self._deadline(timeout), reenters=False)
         return self
 
@@ -377,7 +379,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         await self._leave(None)
 
     def __call__(self, function: Callable[P, Awaitable[R]]) -> Callable[P, Coroutine[Any, Any, R]]:
-        """Return a coroutine function that holds the lock while it awaits `function`."""
+        """Decorate the coroutine function `function` so that each call holds the lock."""
         check_decorated(function, is_async=True)
 
         @functools.wraps(function)
@@ -418,14 +420,14 @@ class AsyncLock(LockObject[AsyncLoss]):
     def _leave(self, entry: Entry | None, kind: object = None, *exc_info: Any) -> Awaitable[None]:
         """End an entry now, and return the awaitable that releases the lock.
 
-        This is no coroutine, because an entry counts as ended once the interpreter drops the `__aexit__` callable, and
-        the interpreter does that before it awaits the result.
+        This cannot be a coroutine: an entry counts as ended once the interpreter drops the `__aexit__` callable, which
+        happens before the result is awaited.
         """
         keeper = renewals()
         try:
             acquisition = self._ended_acquisition(entry)
             if acquisition is not None and (kind is GeneratorExit or not acquisition.may_be_held):
-                keeper.look_soon()  # a coroutine that the collector closes cannot wait
+                keeper.look_soon()  # a coroutine that is being garbage-collected cannot await
                 acquisition = None
             return give_back_async(acquisition)
         except BaseException:
@@ -477,7 +479,7 @@ async def give_back_async(acquisition: Acquisition | None) -> None:
 def may_wait() -> bool:
     """Whether the current thread may block for a release: false on the background thread and in gevent's hub.
 
-    The garbage collector may end a generator's `with` block in either.
+    The garbage collector can close a generator, and thus exit its `with` block, in either of them.
     """
     hubs = sys.modules.get("gevent.hub")
     return not background().is_current_thread() and (hubs is None or not isinstance(hubs.getcurrent(), hubs.Hub))
@@ -486,7 +488,7 @@ def may_wait() -> bool:
 def check_decorated(function: Callable[..., object], *, is_async: bool, call: str = "lock") -> None:
     """Raise `InvalidArgument` if a lock, used as a decorator, would be released before `function`'s body runs.
 
-    That is so for a generator function, and for a coroutine function under a blocking lock.
+    This applies to generator functions, and to coroutine functions decorated with a blocking lock.
     """
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         problem = "a generator's code runs after its call: use `with` inside it"

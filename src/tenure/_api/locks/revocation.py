@@ -1,6 +1,6 @@
-"""Revokes a lock or a semaphore's permit: the Raft group then refuses renewals by the holder with a given token.
+"""Revokes a lock or semaphore permit, so that the holder with a given fencing token can no longer renew it.
 
-By force, it frees the lock at once. The token is the holder's fencing token. `_store/locks.pyx` has the store's rules.
+A forced revocation frees the lock immediately. See `_store/locks.pyx` for the server-side rules.
 """
 
 from __future__ import annotations
@@ -40,10 +40,10 @@ def check_arguments(token: object, force: object) -> None:
 
 
 def revoke(backend: Backend, name: bytes, token: int, timeout_s: float | None, *, force: bool = False) -> bool:
-    """Have the group refuse further renewals by the holder with `token`, or with `force` free the lock at once.
+    """Stop the holder with `token` from renewing the lock. With `force`, free the lock immediately.
 
-    Returns whether that holder had the lock. With `force` it asks first, since a request that is sent again after a
-    lost answer finds the lock free.
+    Returns whether that holder had the lock. With `force`, the owner is looked up first, because a request that is
+    retried after a lost answer would find the lock already free.
     """
     check_arguments(token, force)
     deadline = deadline_of(timeout_s)
@@ -73,7 +73,7 @@ def request_for(name: bytes, token: int, force: bool) -> bytes:
 def explaining_refusals(force: bool) -> Iterator[None]:
     """Turn an older leader's error into a `Refused` that advises an upgrade.
 
-    A leader of an earlier release regards the request as malformed.
+    Older releases treat the request as malformed.
     """
     try:
         yield

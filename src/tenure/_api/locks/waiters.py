@@ -1,8 +1,4 @@
-"""`Waiter`: one caller that wants a permit of a semaphore, and the answer that the background thread hands to it.
-
-An *acquisition* is the object for one attempt to hold a lock, such as a permit. Its *block* is the code that runs under
-it, and an *entry* is the `with` or `acquire` that begins the block.
-"""
+"""`Waiter`: a caller that is waiting for a semaphore permit, and the result that the background thread gives it."""
 
 from __future__ import annotations
 
@@ -24,20 +20,20 @@ numbers = itertools.count()
 
 
 def discard(acquisition: Acquisition) -> None:
-    """Have the background thread release an acquisition under which no block has run, so that no loss is reported."""
+    """Release an unused acquisition in the background, without reporting it as lost."""
     acquisition.until = 0.0
     renewals().abandon(acquisition)
 
 
 class Waiter:
-    """The caller creates it, and may be interrupted anywhere. So each shared field changes in one operation.
+    """A caller's request for a permit. Shared fields change atomically, since the caller can be interrupted anywhere.
 
     Attributes:
         terms: the validated arguments, with the name of the semaphore's queue lock and the TTL of the permit.
-        restarts: how often the caller has had to begin again.
-        number: rises in the order of arrival.
+        restarts: how many times the caller has had to start over.
+        number: a sequence number that records the order of arrival.
         block: identifies the caller. Each permit gets a copy.
-        outcome: the permit's acquisition, or an error. An answer without either makes the caller begin again.
+        outcome: the permit's acquisition, or an error. If the answer is None, the caller starts over.
     """
 
     def __init__(self, terms: Terms, size: int, entry: Entry, deadline: float, restarts: int) -> None:
@@ -55,10 +51,10 @@ class Waiter:
         return self._is_answered
 
     def answer(self, outcome: Acquisition | Exception | None) -> None:
-        """On the background thread: wake the caller. A permit that comes too late is released."""
+        """Deliver the outcome and wake the caller, or release the permit if it has left. Background thread only."""
         if not self._is_answered:
             self.outcome = outcome
-        if self._is_answered:  # tested again, since a caller that leaves now may have missed the outcome
+        if self._is_answered:  # check again: a caller that left just now may have missed the outcome
             if isinstance(outcome, Acquisition):
                 discard(outcome)
             return
@@ -66,12 +62,12 @@ class Waiter:
         self.notifier.notify()
 
     def collect(self) -> Acquisition | Exception | None:
-        """Return the outcome to the first that asks: the caller, or the background thread if the caller hangs."""
+        """Take the outcome; later calls return None. Used by the caller, or by the background thread if it hangs."""
         return self.outcome if self._uncollected.pop(None, False) else None
 
     def leave(self) -> None:
-        """For a caller that was interrupted: release the permit that it has got, or will get."""
+        """Clean up after an interrupted caller, releasing any permit that it has received or will receive."""
         self._is_answered = True
         if isinstance(outcome := self.outcome, Acquisition):
             discard(outcome)
-        self._uncollected.clear()  # or the caller would seem to hang, and all waiters of its thread would begin again
+        self._uncollected.clear()  # otherwise the caller would appear hung, restarting all waiters in its thread

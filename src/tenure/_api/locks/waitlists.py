@@ -1,14 +1,14 @@
-"""`Waitlist`: the callers of one process that wait for a semaphore, and the tasks that admit them.
+"""`Waitlist`: a process's callers that are waiting for a semaphore, and the tasks that admit them.
 
-Waiters take no permit and send no request. The background thread, which runs tenure's own tasks, does both for them.
-Waiters that arrive together form a *party*. A party waits for the semaphore's *queue*, a lock, with one request. So the
-leader keeps the order of arrival across processes, also beside release 39ca597c, where each caller waits for that lock.
+Waiters send no requests themselves; the background thread acquires permits on their behalf. Waiters that arrive
+together form a *party*, which waits for the semaphore's *queue* lock with a single request. The leader thus preserves
+the order of arrival across processes, including those on release 39ca597c, where each caller waits for that lock.
 
-A party's *turn* is its acquisition of the queue. During the turn, the party polls for vacancies, takes a permit for
-each vacancy at once, and renews the turn. A release in this process wakes it. The party releases the queue before its
-last waiter returns, so that the same caller does not find the queue taken.
+A party's *turn* lasts while it holds the queue lock. During its turn, the party renews that lock, polls for vacancies,
+and takes a permit for each one. A release in this process wakes it early. The party releases the queue before its last
+waiter returns, so that this caller does not find the queue taken if it comes straight back.
 
-None of this decides who may enter: `admission` has that rule, and the terms.
+Safety does not depend on any of this. See `admission` for the rule that admits callers, and for the terminology.
 """
 
 from __future__ import annotations
@@ -44,22 +44,22 @@ if TYPE_CHECKING:
 
 __all__ = ["Waitlist", "waitlist_of"]
 
-QUEUE_TTL_S = 3.0  # at most; for this long, a first waiter that has died or hangs delays the others
+QUEUE_TTL_S = 3.0  # the longest that a dead or hung waiter at the head of the queue can delay the others
 FIRST_POLL_S, MAX_POLL_S, POLL_GROWTH = 0.002, 0.05, 1.5
 # Each party's turn in the queue costs several round trips, so fewer and larger parties are cheaper. After a party has
 # joined the queue, the next one first collects new waiters: GATHER_S for each of this process's parties in the queue,
 # and MAX_GATHER_S at most.
 GATHER_S, MAX_GATHER_S = 0.002, 0.02
-TRYING_S = 0.25  # the longest that arrivals wait for earlier callers that make an attempt by themselves
+TRYING_S = 0.25  # how long new waiters wait for earlier callers to finish their direct attempts
 MAX_DOUBLINGS = 6
-MAX_AT_ONCE = 128  # permits in one attempt, which must end well within their TTL
+MAX_AT_ONCE = 128  # permits per attempt, limited so that the attempt finishes well within their TTL
 CLOSED = "the store is closed"
 
 Outcomes: TypeAlias = "dict[Waiter, Acquisition | Exception]"
 
 
 class Party:
-    """Waiters that share a position in the queue, in order of arrival. `task` exists once they wait there."""
+    """Waiters that share a position in the queue, in order of arrival. `task` is set once the party is queued."""
 
     def __init__(self) -> None:
         self.waiters: OrderedDict[Waiter, None] = OrderedDict()
@@ -70,27 +70,29 @@ class Party:
         return next(iter(self.waiters))
 
     def next_for(self, held: int) -> list[Waiter]:
-        """Return the first waiters that fit beside `held` permits, as far as they have the same size."""
+        """Return the leading waiters that have the same size and can be admitted while `held` permits are taken."""
         size = self.first.size
         alike = takewhile(lambda one: one.size == size, self.waiters)
         return list(islice(alike, max(0, min(size - held, MAX_AT_ONCE))))
 
 
 class Waitlist:
-    """Get it from `waitlist_of`. Callers change the attributes, and all other state belongs to the background thread.
+    """This process's waiters for one semaphore, returned by `waitlist_of`.
+
+    Callers modify the attributes below. All other state belongs to the background thread.
 
     Attributes:
-        trying: the callers that make an attempt by themselves.
+        trying: the callers that are making a direct attempt.
         waiting: the callers that have joined, and have not returned yet.
-        waiting_tasks: those of them that are asyncio tasks.
+        waiting_tasks: the subset of `waiting` that are asyncio tasks.
     """
 
     def __init__(self) -> None:
         self.trying: dict[Waiter, None] = {}
         self.waiting: dict[Waiter, None] = {}
         self.waiting_tasks: dict[Waiter, None] = {}
-        self._notifier = Notifier()  # of the end of a caller's own attempt, and of releases
-        self._released: deque[int] = deque()  # tokens
+        self._notifier = Notifier()  # signals releases, and the end of direct attempts
+        self._released: deque[int] = deque()  # the tokens of recently released permits
         self._arrived = Party()
         self._queued: set[Party] = set()
         self._party_of: dict[Waiter, Party] = {}
@@ -99,17 +101,17 @@ class Waitlist:
         self._is_receiving = False
         self._gathers_until = self._answered_at = 0.0
 
-    # ------------------------------------------------------------------------------------------------------ any thread
+    # ------------------------------------------------------------------------------------------ called from any thread
 
     def join(self, waiter: Waiter) -> None:
-        """Have the background thread answer `waiter`."""
+        """Add `waiter` to the waitlist. The background thread will answer it."""
         self.waiting[waiter] = None
         if waiter.block.caller.task is not None:
             self.waiting_tasks[waiter] = None
         background().post(self._arrive, waiter)
 
     def forget(self, waiter: Waiter) -> None:
-        """Record that a caller returns."""
+        """Stop tracking a caller that is about to return."""
         self.waiting.pop(waiter, None)
         self.waiting_tasks.pop(waiter, None)
         self._end_trying(waiter)
@@ -122,7 +124,7 @@ class Waitlist:
         self.forget(waiter)
 
     def note_release(self, permit: Acquisition) -> None:
-        """Report a vacancy to the party that has the turn."""
+        """Notify the party at the head of the queue that a permit was released."""
         if self._queued:
             self._released.append(permit.token)
             self._notifier.notify()
@@ -144,7 +146,7 @@ class Waitlist:
             background().spawn(self._receive())
 
     async def _receive(self) -> None:
-        """Form parties of the arrivals. Admit a party at once if no caller waits, and otherwise queue it."""
+        """Group new waiters into parties. Try to admit each party directly if the queue is empty, or else queue it."""
         try:
             while self._arrived.waiters:
                 party = await self._gather()
@@ -163,7 +165,10 @@ class Waitlist:
         self._queued.discard(party)
 
     async def _gather(self) -> Party:
-        """Return the arrivals as a party. Callers that still try by themselves came first, and join it if they fail."""
+        """Return the new waiters as a party.
+
+        Callers that are still making a direct attempt came first, so wait for them: they join the party if they fail.
+        """
         if not await self._notifier.wait_for_async(lambda: not self.trying, TRYING_S):
             self.trying.clear()
         if self._queued:
@@ -173,7 +178,7 @@ class Waitlist:
         return party
 
     async def _admit_at_once(self, party: Party) -> None:
-        """Fill the vacancies of one listing. Later vacancies may belong to callers of other processes."""
+        """Fill the vacancies that a single listing shows. Later vacancies may be owed to waiters in other processes."""
         listing = None
         while party.waiters and listing is None:
             listing = await self._look(party)
@@ -206,7 +211,7 @@ class Waitlist:
                 await turn.take_async(math.inf)
                 turn.until = 0.0  # so `Renewals` neither renews it nor reports its loss
                 last = await self._admit_in_turn(party, turn)
-            except asyncio.CancelledError:  # its last waiter has left
+            except asyncio.CancelledError:  # the party's last waiter has left
                 await leave_queue(turn)
                 raise
             except Exception as error:  # noqa: BLE001 - the callers raise it
@@ -217,7 +222,10 @@ class Waitlist:
             self._answer(last)
 
     async def _admit_in_turn(self, party: Party, turn: Acquisition) -> Outcomes:
-        """Admit waiters until none is left or the turn is lost. Returns the last outcomes, for after the release."""
+        """Admit waiters until none are left or the turn is lost.
+
+        Returns the final outcomes, which must be delivered after the queue lock is released.
+        """
         pause_s, listing = FIRST_POLL_S, None
         while party.waiters and await keep_turn(turn):
             if listing is None:
@@ -235,7 +243,7 @@ class Waitlist:
                     pause_s = FIRST_POLL_S
                     continue
                 self._note_waiting([one for one in chosen if one in party.waiters])
-                self._released.clear()  # the surplus permits are no vacancies
+                self._released.clear()  # releasing surplus permits does not create vacancies
                 listing = None
             if not await self._notifier.wait_for_async(lambda: self._released, min(pause_s, turn.terms.pause_s)):
                 pause_s, listing = min(pause_s * POLL_GROWTH, MAX_POLL_S), None
@@ -244,7 +252,7 @@ class Waitlist:
     # -------------------------------------------------------------------------------------------------------- requests
 
     async def _look(self, party: Party) -> Listing | None:
-        """List the semaphore. Returns None after an error, which the party's first waiter gets."""
+        """List the semaphore's permits. On failure, pass the error to the party's first waiter and return None."""
         attempt = Attempt([first := party.first], self.note_release)
         try:
             listing = await attempt.run_async(attempt.look())
@@ -255,7 +263,7 @@ class Waitlist:
         return listing
 
     async def _attempt(self, chosen: list[Waiter]) -> tuple[Outcomes, Listing | None]:
-        """Take permits. The waiters that get a permit or an error leave their party. The others stay in it."""
+        """Try to take permits for `chosen`. Waiters leave their party if they get a permit or an error."""
         self._in_queue.difference_update(chosen)
         attempt, listing = Attempt(chosen, self.note_release), None
         outcomes: Outcomes
@@ -275,12 +283,12 @@ class Waitlist:
             self._remove(waiter)
             waiter.answer(own_copy(outcome) if isinstance(outcome, TenureError) and len(outcomes) > 1 else outcome)
         if admitted := [waiter for waiter, outcome in outcomes.items() if isinstance(outcome, Acquisition)]:
-            # The limit doubles with each restart. Otherwise the tasks of a slow event loop would never enter.
+            # Double the limit on each restart. Otherwise tasks on a slow event loop would never be admitted.
             limit_s = QUEUE_TTL_S * 2 ** min(max(one.restarts for one in admitted), MAX_DOUBLINGS)
             asyncio.get_running_loop().call_later(limit_s, self._pass_over, admitted)
 
     def _pass_over(self, admitted: list[Waiter]) -> None:
-        """Release the permits that hanging callers have not collected. All waiters of their threads begin again."""
+        """Release permits that hung callers have not collected, and make all waiters in their threads start over."""
         threads = set()
         for waiter in admitted:
             if isinstance(permit := waiter.collect(), Acquisition):
@@ -299,7 +307,7 @@ class Waitlist:
         return party
 
     def _dismiss(self, waiter: Waiter) -> asyncio.Task[None] | None:
-        """Remove a waiter without an answer. If it was its party's last, returns the task that leaves the queue."""
+        """Remove a waiter without answering it. If that empties a queued party, cancel and return the party's task."""
         party = self._remove(waiter)
         if party is None or party.waiters or party.task is None:
             return None
@@ -319,7 +327,7 @@ class Waitlist:
         self._timers[waiter] = asyncio.get_running_loop().call_later(instant - now_s(), self._check_deadline, waiter)
 
     def _check_deadline(self, waiter: Waiter) -> None:
-        """End an overdue wait. A waiter whose attempt is pending gets its result, as long as the group answers."""
+        """Time out a waiter. If its attempt is still in progress, extend the deadline while the group is responding."""
         if waiter in self._in_queue:
             background().spawn(time_out(waiter, self._dismiss(waiter)))
         elif (ends_at := max(waiter.deadline, self._answered_at) + acquisitions.GRACE_S) > now_s():
@@ -330,7 +338,10 @@ class Waitlist:
 
 
 async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
-    """Answer with `LockHeld`, unless a query shows that an outage is the cause. `leaving` releases the queue."""
+    """Fail `waiter` with `LockHeld`, or with the error from a probe query if there is an outage.
+
+    `leaving` is the task, if any, that is releasing the queue lock.
+    """
     terms, ends_at = waiter.terms, now_s() + acquisitions.GRACE_S
     error: Exception = terms.held()
     try:
@@ -343,7 +354,7 @@ async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
 
 
 async def keep_turn(turn: Acquisition) -> bool:
-    """Renew the queue lock if that is due. Returns False if it is lost. Raises `Closed` once closing has begun."""
+    """Renew the queue lock when due. Returns False if it is lost, and raises `Closed` if the store is closing."""
     if turn.is_unwanted:
         raise Closed(CLOSED)
     if now_s() >= turn.renew_at:
@@ -366,7 +377,7 @@ async def leave_queue(turn: Acquisition) -> None:
             with contextlib.suppress(TenureError, OSError):
                 await turn.terms.backend.send_async(turn.request(locks.GIVE_BACK), turn.leave_s)
     finally:
-        discard(turn)  # a request that is still on its way needs later releases
+        discard(turn)  # repeats the release later if the acquire request is still in flight
 
 
 def own_copy(error: TenureError) -> TenureError:
@@ -382,7 +393,7 @@ all_waitlists: PerProcess[WeakValueDictionary[tuple[Backend, bytes], Waitlist]] 
 def waitlist_of(terms: Terms) -> Waitlist:
     """Return this process's waitlist for a semaphore. It exists while it has callers, tasks or permits.
 
-    Threads that race here may get a waitlist each, which only costs requests.
+    Racing threads may each get their own waitlist, which only costs extra requests.
     """
     waitlists, key = all_waitlists.get(), (terms.backend, terms.name)
     return waitlists.get(key) or waitlists.setdefault(key, Waitlist())

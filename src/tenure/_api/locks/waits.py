@@ -17,7 +17,7 @@ __all__ = ["Wait"]
 
 
 class Wait:
-    """A context manager around one attempt to acquire a lock. It counts the attempt, its duration and a timeout."""
+    """A context manager that records one attempt to acquire a lock, its duration, and whether it timed out."""
 
     __slots__ = ("_activity", "_began", "_span")
 

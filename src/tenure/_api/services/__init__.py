@@ -1,1 +1,1 @@
-"""Starts and ends what a store runs in the background: its rate limits, schedules and settings objects."""
+"""Starts and stops a store's background services: rate limits, schedules and settings objects."""

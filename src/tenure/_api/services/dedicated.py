@@ -1,4 +1,4 @@
-"""`run_schedules`: a process that does nothing but scheduled runs, for `tenure run-schedules` and Django's command."""
+"""Dedicates a process to running schedules, for `tenure run-schedules` and the matching Django command."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ __all__ = ["NAME_HELP", "run_schedules"]
 
 NAME_HELP = "Run only this schedule, even if it is declared with take_part=False. May be repeated."
 SIGNALS = (signal.SIGTERM, signal.SIGINT)
-CHECK_S = 1.0  # between two checks whether a store is still open
+CHECK_S = 1.0  # how often to check that a store is still open
 
 
 def run_schedules(declare: Callable[[], object], names: Collection[str], echo: Callable[[str], object]) -> None:
-    """Run schedules until SIGTERM or SIGINT, and then wait for the runs under way. Call it in the main thread.
+    """Run schedules until SIGTERM or SIGINT, then wait for runs in progress. Must be called from the main thread.
 
     Args:
         declare: imports the modules that declare the schedules.
@@ -52,7 +52,7 @@ def run_schedules(declare: Callable[[], object], names: Collection[str], echo: C
         if not in_use:
             raise Closed("the program has closed its store, so no schedule can run: leave the store open")
     echo("Waiting for the runs under way. A second signal ends them at once.")
-    for_all(Services.stop_schedules)  # first in all stores, since the runs of one may take long
+    for_all(Services.stop_schedules)  # stop all stores' schedules before waiting, which can take a long time
     for_all(lambda services: services.finish_runs(math.inf))
 
 

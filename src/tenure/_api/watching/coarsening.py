@@ -7,7 +7,7 @@ from functools import lru_cache
 
 __all__ = ["coarsened"]
 
-MAX_PREFIXES = 256  # each poll sends them all
+MAX_PREFIXES = 256  # limited because every poll sends the whole list
 MAX_BYTES = 256
 
 

@@ -1,15 +1,15 @@
-"""`ChangeReader`: reads the changes of some prefixes, from a replica's journal or from the leader.
+"""`ChangeReader`: reads the changes under a set of prefixes, from a replica's journal or from the leader.
 
 A *replica* is a copy of the store in this machine's memory, which a Raft member keeps up to date; a `View` reads it.
 Its *journal* is its list of recent changes. A *cursor* is a position in that list: the store's *version*, which grows
 with each write, and an index among that version's changes. A *page* is one batch of changes.
 
 Several processes may share a member that one of them runs. When another process takes over, the replica is replaced.
-Only tenure's background thread runs this code, or a helper thread while that thread is idle.
+This code runs only on tenure's background thread, or on a helper thread while the background thread is idle.
 
-A cursor beyond the store's version is refused. Such a cursor comes from other data, as before a restore, and its
-watcher would miss every change until the store had caught up. A replica that is merely behind looks the same, so the
-cursor is refused only once the replica shows every acknowledged write. Without a replica, the leader checks the cursor.
+A cursor beyond the store's version is rejected: it refers to different data, such as from before a restore, and the
+watcher would miss every change until the store caught up. A lagging replica looks the same, so the cursor is only
+rejected once the replica reflects every acknowledged write. Without a replica, the leader checks the cursor.
 """
 
 from __future__ import annotations
@@ -39,17 +39,17 @@ BEYOND = "this position is beyond the store's version, as after a restore: take 
 FORGOTTEN = "the changes since then are no longer kept: take a snapshot, and watch from its version"
 PAGE = 1000
 WAIT_S = 3.0  # how long the leader keeps a query for changes open
-SLEEP_S = 0.5  # between two checks whether the member has ended
-POLL_S = 0.01  # between two polls, where no helper thread can be started
-PAUSE_S = 0.004  # between wakeups for nothing, as for a busy key that passes the member's filter by chance
+SLEEP_S = 0.5  # how often to check whether the member has stopped
+POLL_S = 0.01  # the polling interval if no helper thread can be started
+PAUSE_S = 0.004  # throttles spurious wakeups, such as from a busy key that happens to pass the member's filter
 
 
 class JournalSleep:
-    """Waits until a replica's journal has a change of a watched key.
+    """Waits until a change to a watched key appears in a replica's journal.
 
-    The member announces changes by a futex, for which an event loop cannot wait. So a helper thread sleeps on the
-    futex. The helper also delivers the change, because waking the background thread would double the delay. If a
-    waiting reader is cancelled, the next reader reuses the helper.
+    The member signals changes through a futex. An event loop cannot wait on a futex, so a helper thread does. The
+    helper also delivers the change, because waking the background thread would double the latency. If a waiting reader
+    is cancelled, the next reader reuses the helper.
     """
 
     def __init__(self) -> None:
@@ -57,7 +57,7 @@ class JournalSleep:
         self._waiting: tuple[ChangeReader, Callable[[ChangePage], bool]] | None = None
 
     async def wait(self, reader: ChangeReader, hand_out: Callable[[ChangePage], bool]) -> None:
-        """Wait until `reader.next` may have something to return. Pages that arrive meanwhile go to `hand_out`.
+        """Wait until `reader.next` may have a result. Pages that arrive during the wait are passed to `hand_out`.
 
         Without a replica, this returns at once. `hand_out` returns whether the page had a watched key, and must not use
         the event loop.
@@ -116,19 +116,19 @@ class JournalSleep:
 
 
 class ChangeReader:
-    """Reads the changes of some prefixes page by page, and continues in the new journal if the replica is replaced.
+    """Reads changes under a set of prefixes page by page, switching journals if the replica is replaced.
 
     Attributes:
         position: the cursor after the last page.
         has_asked_leader: whether the last page came from the leader.
-        round: how often the member had signalled a change to this process before the last page was read.
+        round: how many times the member had signalled this process when the last page was read.
     """
 
     def __init__(self, backend: Backend, prefixes: WatchedPrefixes, after: Position, *, waits: bool) -> None:
         """Create a reader of the changes that follow the cursor `after`.
 
-        With `waits`, the reader can wait for new changes: it sends long polls to the leader, or has the replica's
-        member wake this process.
+        With `waits`, the reader can wait for new changes, either by long-polling the leader or by asking the replica's
+        member to wake this process.
         """
         self.position = after
         self.has_asked_leader = False
@@ -166,7 +166,7 @@ class ChangeReader:
             try:
                 raise self._error
             finally:
-                self._error = None  # its traceback would keep this reader, and so a member's memory
+                self._error = None  # the traceback would keep this reader alive, and with it a member's memory
         page = self._from_replica()
         if page is None:
             page = await self._from_elsewhere()
@@ -210,8 +210,8 @@ class ChangeReader:
 
     async def _from_elsewhere(self) -> ChangePage:
         try:
-            is_replica_back = await self._backend.fence_async(now_s() + WAIT_S) is not None  # awaits a takeover
-        except MemberFailed:  # `watched_view` raises if no other member follows
+            is_replica_back = await self._backend.fence_async(now_s() + WAIT_S) is not None  # waits for takeover
+        except MemberFailed:  # `watched_view` raises if the member will not be replaced
             await asyncio.sleep(POLL_S)
             is_replica_back = True
         if is_replica_back:
@@ -226,9 +226,9 @@ class ChangeReader:
         return page
 
     def _use(self, view: View | None) -> None:
-        """Switch to the journal of `view`, or to none.
+        """Switch to the journal of `view`, or detach if it is None.
 
-        Dropping the old view releases an ended member's memory before the next member loads its data.
+        Dropping the old view frees a stopped member's memory before the next member loads its data.
         """
         self._view, self._watcher, self.has_asked_leader = view, None, False
         self._is_checked = False

@@ -37,11 +37,11 @@ class WatchedPrefixes:
         self.interest: Interest | None = None
         self._all = {prefix}
         self._covering: Collection[bytes] = ()
-        self._added = {prefix}  # since `_covering` was computed
-        self._removals = 0  # since it was computed from `_all`
+        self._added = {prefix}  # prefixes added since `_covering` was last updated
+        self._removals = 0  # removals since `_covering` was last rebuilt from `_all`
 
     def add(self, prefix: bytes) -> None:
-        """Add a prefix. A `ChangeReader` that exists already may miss its keys, so the caller makes a new one."""
+        """Add a prefix. An existing `ChangeReader` may miss its keys, so the caller must create a new one."""
         first, end = range_around([prefix])
         self.first = min(self.first, first)
         self.end = None if self.end is None or end is None else max(self.end, end)
@@ -59,9 +59,9 @@ class WatchedPrefixes:
             self.interest.discard(prefix)
 
     def register_with(self, view: View | None) -> None:
-        """Register the prefixes with the replica `view`, and unregister them from the former replica.
+        """Move the prefixes' registration from the previous replica to `view`.
 
-        With None, only unregister them. Unregistering releases the former replica's memory.
+        If `view` is None, only unregister them. This frees the previous replica's memory.
         """
         if self.interest is not None and self.interest.view is not view:
             self.interest.close()
@@ -72,7 +72,7 @@ class WatchedPrefixes:
                 self.interest.add(prefix)
 
     def covering(self) -> Collection[bytes]:
-        """Return the prefixes to ask the leader for. Many prefixes are merged into fewer and shorter ones."""
+        """Return the prefixes to request from the leader. If there are too many, they are merged into shorter ones."""
         if self._removals >= len(self._all):
             self._covering, self._added, self._removals = (), self._all.copy(), 0
         if self._added:
