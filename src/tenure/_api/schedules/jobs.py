@@ -183,8 +183,8 @@ class Job:
 
 def span_of(name: str, run: Run) -> contextlib.AbstractContextManager[object]:
     """Return the OpenTelemetry span for one attempt at a run of the schedule `name`."""
-    facts = {"name": name, "due": run.due.isoformat(), "attempt": run.attempt}
-    return spans.work(f"run {name}", {f"tenure.schedule.{key}": value for key, value in facts.items()})
+    attributes = {"name": name, "due": run.due.isoformat(), "attempt": run.attempt}
+    return spans.work(f"run {name}", {f"tenure.schedule.{key}": value for key, value in attributes.items()})
 
 
 def failure_text(error: BaseException) -> str:

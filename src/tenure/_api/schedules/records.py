@@ -96,10 +96,10 @@ class Record:
     def decode(key: bytes, value: bytes) -> Record:
         """Decode the `value` that is stored at `key`. Unknown fields are ignored, so a later release can add some."""
         try:
-            got = json.loads(value)
-            run = (int(got["due_ms"]), got["state"], int(got["attempt"]), int(got["token"]), got["error"])
-            numbers: dict[str, Any] = {name: int(got[name]) for name in OPTIONAL_NUMBERS if got.get(name) is not None}
-            record = Record(*run, got.get("every"), got.get("tz"), **numbers)
+            fields = json.loads(value)
+            run = (int(fields["due_ms"]), fields["state"], int(fields["attempt"]), int(fields["token"]), fields["error"])
+            numbers: dict[str, Any] = {name: int(fields[name]) for name in OPTIONAL_NUMBERS if fields.get(name) is not None}
+            record = Record(*run, fields.get("every"), fields.get("tz"), **numbers)
         except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
             record = None
         if record is None or not all(
@@ -127,12 +127,12 @@ async def replace_record(
     in_doubt: set[bytes | None] = set()
     while True:
         try:
-            found, version = await read_record(backend, key)
-            if found != expected:
-                return found if found in in_doubt else None
+            stored, version = await read_record(backend, key)
+            if stored != expected:
+                return stored if stored in in_doubt else None
             writes = {key: (value, 0)} | ({} if dropping is None else {dropping: None})
-            request = transaction.encode(0, version, {key: found is not None}, [], writes)
-            said, _ = transaction.decode(await backend.send_async(request, None))
+            request = transaction.encode(0, version, {key: stored is not None}, [], writes)
+            status, _ = transaction.decode(await backend.send_async(request, None))
         except TenureError as error:
             if isinstance(error, OutcomeUnknown):
                 in_doubt.add(value)
@@ -140,9 +140,9 @@ async def replace_record(
                 raise
             await asyncio.sleep(RETRY_S)
             continue
-        if said == transaction.DONE:
+        if status == transaction.DONE:
             return value
-        if said == transaction.FULL:
+        if status == transaction.FULL:
             if expected is None or value == (shorter := record.shortened(len(expected))):
                 raise StoreFull(FULL)
             value = shorter

@@ -56,7 +56,7 @@ class Reports:
         skipped, self._skipped = self._skipped, None
         self._is_quiet = skipped is not None
         if skipped is not None:
-            first, following = (date_of(one, self._plan.zone) for one in skipped)
+            first, following = (date_of(due_ms, self._plan.zone) for due_ms in skipped)
             cause = "no process could start them in time, or an earlier run took too long"
             self._missed(f"has skipped runs, from that of {first} until before that of {following}: {cause}")
             asyncio.get_running_loop().call_later(QUIET_S, self._log_skipped)

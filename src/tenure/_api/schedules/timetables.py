@@ -103,8 +103,8 @@ def timetable_of(every: object, zone: tzinfo) -> Timetable:
         step = every // MILLISECOND
         return lambda after: (after // step + 1) * step
     if isinstance(every, str):
-        if found := TIME_OF_DAY.fullmatch(every):
-            return partial(next_daily, time(int(found[1]), int(found[2]), int(found[3] or 0)), zone)
+        if match := TIME_OF_DAY.fullmatch(every):
+            return partial(next_daily, time(int(match[1]), int(match[2]), int(match[3] or 0)), zone)
         if every == NAMED["@hourly"]:
             return partial(next_hour, zone)
         if every in BEGINNINGS:

@@ -62,8 +62,8 @@ class Field(NamedTuple):
         """
         short = self._replace(type=cut(self.type), default=self.default and cut(self.default), choices=())
         notes = (
-            b"\n" + json.dumps(one._as_json(), ensure_ascii=False).encode(errors="replace")
-            for one in (self, short, Field("", is_secret=self.is_secret))
+            b"\n" + json.dumps(variant._as_json(), ensure_ascii=False).encode(errors="replace")
+            for variant in (self, short, Field("", is_secret=self.is_secret))
         )
         return next(note for note in notes if len(note) <= MAX_NOTE)
 
@@ -83,10 +83,10 @@ def cut(text: str) -> str:
 def field_of(held: Held) -> Field | None:
     """Decode the field that a notice describes. Returns None for a malformed note, which any client can write."""
     try:
-        got = json.loads(held.remark)
-        default = None if got["default"] is None else str(got["default"])
-        is_secret = "is_secret" in got or any(name in str(got["type"]) for name in ("SecretStr", "SecretBytes"))
-        return Field(str(got["type"]), default, tuple(map(str, got["choices"])), is_secret)
+        fields = json.loads(held.remark)
+        default = None if fields["default"] is None else str(fields["default"])
+        is_secret = "is_secret" in fields or any(name in str(fields["type"]) for name in ("SecretStr", "SecretBytes"))
+        return Field(str(fields["type"]), default, tuple(map(str, fields["choices"])), is_secret)
     except (ValueError, TypeError, KeyError, RecursionError):
         return None
 
@@ -117,12 +117,12 @@ async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Fiel
 
 async def review(backend: Backend, prefix: bytes, notes: Mapping[bytes, bytes]) -> None:
     first, end = span(PREFIX + prefix, None, None)
-    found = {
-        one.name: one for one in map(held_from, await backend.query_async(holders_command(first, end or b""), None))
+    notices = {
+        notice.name: notice for notice in map(held_from, await backend.query_async(holders_command(first, end or b""), None))
     }
     ttl_s = max(TTL_S, 5 * backend.traits.poll_interval_s)
     for name, note in notes.items():
-        held = found.get(name)
+        held = notices.get(name)
         if held is not None and held.remark.encode() != note[1:]:  # a renewal would keep the former note
             await backend.send_async(notice_request(locks.GIVE_BACK, name), None)
             held = None

@@ -95,7 +95,7 @@ def is_frozen_model(value: Any) -> bool | None:
 
 
 def attributes_of(value: Any) -> list[tuple[str, Any]]:
-    names = [one.name for one in dataclasses.fields(value)] if dataclasses.is_dataclass(value) else PYDANTIC_SLOTS
+    names = [field.name for field in dataclasses.fields(value)] if dataclasses.is_dataclass(value) else PYDANTIC_SLOTS
     return list(({name: getattr(value, name, None) for name in names} | getattr(value, "__dict__", {})).items())
 
 

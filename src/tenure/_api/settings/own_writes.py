@@ -63,10 +63,10 @@ async def show_async(keys: Iterable[Key], deadline: float | None) -> None:
 
 
 def concerned(keys: Iterable[Key]) -> set[Follower]:
-    found: set[Follower] = set()
-    known = tuple(lengths.copy())
+    affected: set[Follower] = set()
+    prefix_lengths = tuple(lengths.copy())
     for key in map(key_bytes, keys):
-        for length in known:
-            if same := followers.get(key[:length]):
-                found.update(follower for follower in same.copy() if follower.follows(key))
-    return found
+        for length in prefix_lengths:
+            if candidates := followers.get(key[:length]):
+                affected.update(follower for follower in candidates.copy() if follower.follows(key))
+    return affected
