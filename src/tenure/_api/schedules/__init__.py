@@ -1,1 +1,1 @@
-"""Scheduled functions. `scheduler.py` has what `store.every` returns, and `runner.py` the task that starts the runs."""
+"""Scheduled functions. `scheduler.py` defines `Schedule`, and `runner.py` the task that starts its runs."""

@@ -1,6 +1,6 @@
 """`Job`: calls a scheduled function once, in a thread (under gevent, a greenlet), and reports the outcome.
 
-A *run* is one due execution of a schedule. An *attempt* is one try at a run: an interrupted run gets another.
+A *run* is one scheduled execution, and an *attempt* is one try at it. An interrupted run gets another attempt.
 """
 
 from __future__ import annotations
@@ -32,20 +32,20 @@ __all__ = ["Job", "Outcome", "Run", "caller_of", "failure_text", "logger", "span
 logger = get_logger("tenure.schedules")
 
 MAX_ERROR_LENGTH = 1000
-STEP_S = 0.5  # between two checks whether an event loop was closed
+STEP_S = 0.5  # how often to check whether the event loop was closed
 NAMES_RUN = re.compile(r"\bRun\b")
 
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """What a scheduled function receives if it takes an argument.
+    """Describes the current run. It is passed to scheduled functions that take an argument.
 
     Attributes:
-        due: when the run was due. All attempts of a run have the same.
-        attempt: 1, or more if earlier attempts were interrupted.
+        due: when the run was due. This is the same for all attempts.
+        attempt: the attempt number, which is above 1 if earlier attempts were interrupted.
         token: the fencing token, higher than that of every earlier run and attempt.
         lost: set once another run may start, because this process has lost contact or the time limit has passed.
-        stopping: set once the function should return: the process ends the schedule, or the time limit has passed.
+        stopping: set when the function should return, because the schedule is stopping or the time limit has passed.
     """
 
     due: datetime
@@ -58,8 +58,8 @@ class Run:
     def mark_interrupted(self) -> None:
         """Declare that the function is returning before its work is done, so that the run is started again.
 
-        If `stopping` is set, the run is restarted any number of times, even with `retry=False`. Otherwise the attempt
-        counts like one whose process has died. A run that raises or exceeds its time limit still fails.
+        If `stopping` is set, the run is always restarted, even with `retry=False`. Otherwise the attempt is treated as
+        if its process had died. A run that raises or exceeds its time limit still fails.
         """
         self._marks.add("handed back" if self.stopping.is_set() else "interrupted")
 
@@ -67,8 +67,8 @@ class Run:
 class Outcome(NamedTuple):
     """How an attempt ended.
 
-    "interrupted" leaves the run to another attempt, as if its process had died. "handed back" also leaves the run to
-    another attempt: the function was asked to stop, and has called `Run.mark_interrupted`.
+    Two states allow another attempt. "interrupted" is treated as if the process had died. "handed back" means that the
+    function was asked to stop, and called `Run.mark_interrupted`.
     """
 
     state: Literal["done", "failed", "interrupted", "handed back"]
@@ -100,7 +100,7 @@ class Job:
         self._began_at = now_s()
 
     def __call__(self) -> Outcome:
-        """Call the function, wait until it has ended, and return the outcome. Its exceptions are logged."""
+        """Run the function to completion and return the outcome. Exceptions are logged."""
         self.thread = threading.get_ident()
         try:
             with span_of(self._name, self.run):
@@ -111,7 +111,7 @@ class Job:
                 return Outcome("done" if has_returned and not self.run._marks else "interrupted")
         except BaseException as error:  # `sys.exit()` in a job must not end the schedule
             if not self._here[0]:
-                raise  # ... but it does end a child that the job has forked
+                raise  # in a child that the job forked, let the exception end the process
             if self._was_broken_by_exit(error):
                 logger.warning(
                     "schedule %r: the exit has interrupted the run of %s: %s", self._name, self.run.due, error
@@ -121,16 +121,17 @@ class Job:
             return Outcome("failed", failure_text(error))
 
     def _was_broken_by_exit(self, error: BaseException | None) -> bool:
-        """Whether the exit, and not the function itself, has caused `error`.
+        """Whether `error` was caused by the process shutting down, rather than by the function itself.
 
-        Once the main thread has ended, Python refuses new work in thread pools, and later also new threads. A
-        server ends the application's lifespan even earlier. Any error may follow from that, as from a closed database.
+        Once the main thread has ended, Python rejects new work in thread pools, and later new threads too. A server
+        ends the application's lifespan even earlier, which can cause any kind of error, for example from a closed
+        database.
         """
         if lifespans().has_stopped_since(self._began_at):
             return True
         if not (self._began_before_exit and ending.prepare().has_begun):
             return False
-        for _ in range(10):  # libraries wrap errors
+        for _ in range(10):  # follow the exception chain, since libraries wrap errors
             if isinstance(error, Closed) or (isinstance(error, RuntimeError) and "shutdown" in str(error)):
                 return True
             error = None if error is None else error.__cause__ or error.__context__
@@ -161,7 +162,7 @@ class Job:
     async def _within_limit(self, awaitable: Awaitable[object]) -> BaseException | None:
         """Await `awaitable`, and cancel it at the time limit.
 
-        A `SystemExit` or a stray `CancelledError` is returned and not raised, since raising it would stop the
+        A `SystemExit` or a stray `CancelledError` is returned instead of raised, since raising it would stop the
         application's loop or cancel the task.
         """
         limit = asyncio.timeout(self._limit_s)
@@ -175,7 +176,7 @@ class Job:
         except asyncio.CancelledError as error:
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise
-            return error  # nobody has cancelled this task: the job has awaited something that was cancelled
+            return error  # this task was not cancelled; the job awaited something that was
         except SystemExit as error:
             return error
         return None
@@ -188,12 +189,12 @@ def span_of(name: str, run: Run) -> contextlib.AbstractContextManager[object]:
 
 
 def failure_text(error: BaseException) -> str:
-    """Return the text that a failed run's record stores for `error`: its class and message, cut to a limit."""
+    """Format `error` for a failed run's record, truncating it if necessary."""
     return f"{type(error).__name__}: {error}"[:MAX_ERROR_LENGTH]
 
 
 def caller_of(function: Callable[..., Any]) -> Callable[[Run], Any]:
-    """Return a function of a `Run` that calls `function`, and passes the `Run` on if `function` takes one.
+    """Wrap `function` so that it can be called with a `Run`, whether or not it takes one.
 
     Raises `InvalidArgument` for a generator function, or for a function that needs other arguments.
     """

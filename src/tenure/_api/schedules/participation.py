@@ -18,10 +18,10 @@ __all__ = ["SWITCH", "call_wrapped", "dedicate", "holds", "switch", "takes_part"
 SWITCH = "TENURE_SCHEDULES"
 ON, OFF = ("on", "1", "true", "yes"), ("off", "0", "false", "no")
 
-# The frameworks that forbid runs here, because this process is no server. They do not set `SWITCH` instead,
-# since child processes would inherit it.
+# The frameworks that have disabled runs because this process is not a server. They cannot just set `SWITCH`, since
+# child processes would inherit it.
 holds: set[str] = set()
-wrappers: list[Callable[[Callable[[Run], Any], Run], Any]] = []  # each calls its first argument with its second
+wrappers: list[Callable[[Callable[[Run], Any], Run], Any]] = []  # each takes (call, run), and calls `call(run)`
 is_dedicated = False
 
 
@@ -39,7 +39,7 @@ def takes_part() -> bool:
 
 
 def dedicate() -> None:
-    """Let this process start runs whatever frameworks and `TENURE_SCHEDULES` say, since that is its only job."""
+    """Dedicate this process to running schedules, overriding frameworks and `TENURE_SCHEDULES`."""
     global is_dedicated
     is_dedicated = True
     holds.clear()

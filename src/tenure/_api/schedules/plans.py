@@ -1,7 +1,7 @@
 """`Plan`: holds the validated arguments of `store.every`, and computes from them which run is due.
 
-A *timetable* is a function that returns the next due instant, in Unix milliseconds. A `Record` is what the store keeps
-of a schedule's latest run.
+A *timetable* is a function that returns the next due time, in Unix milliseconds. A `Record` is the stored state of a
+schedule's latest run.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ if TYPE_CHECKING:
 
 __all__ = ["LATE_MS", "Plan"]
 
-MAX_ATTEMPTS = 5  # a run that kills its process must not go on killing all the others
+MAX_ATTEMPTS = 5  # stops a run that crashes its process from taking down every other process in turn
 MAX_NAME_BYTES = 200
 LATE_MS = 60_000  # the delay after which a run counts as missed
 
 
 class Plan:
-    """The name, timetable and options of one schedule. A plan never changes."""
+    """A schedule's name, timetable and options. Immutable."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class Plan:
         self._description = description_of(every, self.zone)
 
     def due(self, after_ms: int, now_ms: int, starting: tuple[int, int]) -> int | None:
-        """Return the due instant of the run to start now, or None if no run after `after_ms` is due.
+        """Return the due time of the run to start now, or None if no run after `after_ms` is due.
 
         Without `catch_up`, a run that is too late is skipped. `starting` is the period in which this process was not
         yet allowed to start runs. That time does not count as lateness.
@@ -70,14 +70,13 @@ class Plan:
         return due if late_ms <= min(LATE_MS, (self.timetable(due) - due) // 2) else None
 
     def record(self, record: Record) -> Record:
-        """Return a copy of `record` that names this plan's timetable and time zone."""
+        """Return a copy of `record` with this plan's timetable and time zone."""
         return replace(record, every=self._description[0], tz=self._description[1])
 
     def is_that_of(self, record: Record) -> bool:
         """Whether `record` was written under this plan's timetable.
 
-        A record of the older release 3757888 names no timetable. It matches if its due instant is one of this
-        timetable's.
+        Records from release 3757888 do not include a timetable. They match if their due time fits this timetable.
         """
         if record.every is None:
             return record.state == "new" or self.timetable(record.due_ms - 1) == record.due_ms

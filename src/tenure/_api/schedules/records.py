@@ -3,9 +3,8 @@
     tenure:schedule:NAME            JSON, which operators can read
     tenure:schedule-request:NAME    any value
 
-A record is replaced by a transaction, and padded with spaces to a fixed size. So even a *full* store, one at its memory
-limit, accepts the next record. A schedule's *timetable* says when its runs are due, and an *attempt* is one try at a
-run.
+Records are replaced in a transaction, and padded with spaces to a fixed size, so that they can be updated even when the
+store is at its memory limit. A *timetable* determines when runs are due, and an *attempt* is one try at a run.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ __all__ = ["RECORDS", "REQUESTS", "Record", "read_record", "replace_record"]
 
 RECORDS = b"tenure:schedule:"
 REQUESTS = b"tenure:schedule-request:"
-MAX_DATE_MS = 253_000_000_000_000  # shortly before the year 10000, where `datetime` ends
+MAX_DATE_MS = 253_000_000_000_000  # shortly before the year 10000, the limit of `datetime`
 RECORD_BYTES = 416
 OPTIONAL_NUMBERS = ("since_ms", "succeeded_ms", "duration_ms", "failures", "failures_in_a_row", "handed_back")
 RETRY_S = 0.5
@@ -35,14 +34,14 @@ FULL = "its record does not fit, since the store has reached max_memory_bytes: d
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """The stored state of a schedule: its latest run, its timetable, and statistics of the runs that have ended.
+    """The stored state of a schedule: its latest run, its timetable, and statistics about finished runs.
 
     In the state "new", `due_ms` is when the schedule was first declared.
 
-    `every` and `tz` describe the timetable, which has held since `since_ms`. The fields after those describe the runs
-    that have ended: `succeeded_ms` is the end of the last success or 0, and `duration_ms` is the last run's length.
-    The older release 3757888 writes none of them. `handed_back` counts the attempts of this run that stopped when they
-    were asked to. They do not count against the limit of attempts.
+    `every` and `tz` describe the timetable, which has been in effect since `since_ms`. The next fields describe
+    finished runs: `succeeded_ms` is when the last successful run ended (or 0), and `duration_ms` is the last run's
+    duration. Release 3757888 writes none of these. `handed_back` counts this run's attempts that stopped on request,
+    which do not count towards the attempt limit.
     """
 
     due_ms: int
@@ -81,14 +80,14 @@ class Record:
         return json.dumps(fields).encode().ljust(RECORD_BYTES)
 
     def shortened(self, size: int) -> bytes:
-        """Encode the record in `size` bytes if possible, for a full store.
+        """Encode the record in at most `size` bytes if possible, so that it fits in a full store.
 
-        The error text is cut first. If that is not enough, only the fields of release 3757888 are kept.
+        The error text is truncated first. If that is not enough, only the fields that release 3757888 uses are kept.
         """
         record = self
         while len(value := record.encode().rstrip()) > size and record.error:
             record = replace(record, error=record.error[: len(record.error) * 3 // 4])
-        if len(value) > size:  # the former record may be of release 3757888, which has less padding
+        if len(value) > size:  # the previous record may be from release 3757888, which used less padding
             value = json.dumps(dict(list(asdict(record).items())[:5]), separators=(",", ":")).encode()
         return value.ljust(size)
 
@@ -97,8 +96,16 @@ class Record:
         """Decode the `value` that is stored at `key`. Unknown fields are ignored, so a later release can add some."""
         try:
             fields = json.loads(value)
-            run = (int(fields["due_ms"]), fields["state"], int(fields["attempt"]), int(fields["token"]), fields["error"])
-            numbers: dict[str, Any] = {name: int(fields[name]) for name in OPTIONAL_NUMBERS if fields.get(name) is not None}
+            run = (
+                int(fields["due_ms"]),
+                fields["state"],
+                int(fields["attempt"]),
+                int(fields["token"]),
+                fields["error"],
+            )
+            numbers: dict[str, Any] = {
+                name: int(fields[name]) for name in OPTIONAL_NUMBERS if fields.get(name) is not None
+            }
             record = Record(*run, fields.get("every"), fields.get("tz"), **numbers)
         except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
             record = None
@@ -120,8 +127,8 @@ async def replace_record(
 ) -> bytes | None:
     """Write `record` if `key` still has the value `expected`, and delete the key `dropping` in the same transaction.
 
-    Returns the new value, or None if the key has another value. The write is retried until its outcome is known: a
-    guess would lose a run or repeat one.
+    Returns the new value, or None if the key has a different value. The write is retried until its outcome is known,
+    because guessing could skip or repeat a run.
     """
     value = record.encode()
     in_doubt: set[bytes | None] = set()

@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Reports"]
 
-TOLERANCE_S = 1.0  # a shorter delay is the machine's jitter, although it can skip runs of a very short interval
-QUIET_S = 60.0  # between two log records of one kind
+TOLERANCE_S = 1.0  # shorter delays are treated as jitter, even if they skip runs at a very short interval
+QUIET_S = 60.0  # the minimum time between log messages of the same kind
 
 
 class Reports:
@@ -36,14 +36,14 @@ class Reports:
     def __init__(self, backend: Backend, plan: Plan) -> None:
         self._backend = backend
         self._plan = plan
-        self._skipped: tuple[int, int] | None = None  # not logged yet: the first such run, and the run after the last
+        self._skipped: tuple[int, int] | None = None  # skips not yet logged: (first skipped run, next run)
         self._skipped_until_ms = 0
         self._is_quiet = False
         self._late_ms = 0
         self._long_run_logged_at = -math.inf
 
     def skipped(self, after_ms: int, next_ms: int, now_ms: int) -> None:
-        """Report the runs between `after_ms` and `next_ms` as skipped, if there are any. No process will start them."""
+        """Report any runs between `after_ms` and `next_ms` as permanently skipped."""
         first_ms = self._plan.timetable(max(after_ms, self._skipped_until_ms - 1))
         if first_ms >= next_ms or now_ms - first_ms < TOLERANCE_S * 1000:
             return
@@ -62,7 +62,7 @@ class Reports:
             asyncio.get_running_loop().call_later(QUIET_S, self._log_skipped)
 
     def waiting(self, due_ms: int, waited_ms: int) -> None:
-        """Report the run of `due_ms` as late, once, if this process has waited more than `LATE_MS` to start it."""
+        """Report the run due at `due_ms` as late, once, if this process has waited over `LATE_MS` to start it."""
         if waited_ms > LATE_MS and due_ms != self._late_ms:
             self._late_ms = due_ms
             cause = "an earlier run or another process has kept its lock, or the group was out of reach"

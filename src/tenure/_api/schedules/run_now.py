@@ -1,4 +1,4 @@
-"""Requests an extra run of a schedule, besides the regular ones. One of the schedule's processes starts it."""
+"""Requests an extra run of a schedule, which one of the schedule's processes then starts."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ __all__ = ["request_run"]
 
 
 def request_run(backend: Backend, name: bytes, timeout_s: float | None) -> bool:
-    """Ask for one run of a schedule. Returns False if no process has declared one of this name."""
+    """Request one run of the schedule `name`. Returns False if no process has declared that schedule."""
     deadline = deadline_of(timeout_s)
     if reads.read(backend, reads.TTL_MS, [RECORDS + name], timeout_s) is None:
         return False

@@ -1,7 +1,6 @@
-"""Computes when a schedule is due: at an interval, at a time of day, or by a cron line. Instants are Unix milliseconds.
+"""Computes when a schedule is due, from an interval, a time of day or a cron expression.
 
-A *timetable* is a function that returns the first due instant after a given instant. A *record* is what the store keeps
-of a schedule.
+Instants are Unix milliseconds. A *timetable* is a function that returns the first due instant after a given one.
 """
 
 from __future__ import annotations
@@ -57,9 +56,9 @@ def instant_of(date: datetime) -> int:
 
 
 def zone_of(tz: str | tzinfo) -> tzinfo:
-    """The time zone that the argument `tz` names."""
+    """Resolve the `tz` argument to a time zone."""
     if isinstance(tz, tzinfo):
-        # Attached to a date, a zone of pytz has the offset of the 19th century: Berlin is then 7 minutes off.
+        # Used as a plain `tzinfo`, a pytz zone has its 19th-century offset, which puts Berlin 7 minutes off.
         name = getattr(tz, "zone", None) if hasattr(tz, "localize") else None
         return tz if name is None else zone_of(name)
     try:
@@ -73,29 +72,30 @@ def zone_of(tz: str | tzinfo) -> tzinfo:
 
 
 def spelled_out(every: object) -> object:
-    """Turn seconds into an interval, and a name like "@daily" into its cron line."""
+    """Convert seconds to a `timedelta`, and a name like "@daily" to its cron expression."""
     if isinstance(every, int | float) and not isinstance(every, bool) and 0 <= every < LONGEST_S:
         return timedelta(seconds=every)
     return NAMED.get(every.strip().lower(), every) if isinstance(every, str) else every
 
 
 def description_of(every: object, zone: tzinfo) -> tuple[str, str | None]:
-    """Return the texts by which a record names a timetable and its time zone. An interval's zone is None."""
+    """Return the timetable and time zone as the strings stored in a record. The zone is None for an interval."""
     if isinstance(every := spelled_out(every), timedelta):
         return f"{every // MILLISECOND / 1000:.3f}".rstrip("0").removesuffix(".") + "s", None
     name = str(zone)
-    return " ".join(str(every).split()), zone.tzname(None) if " at 0x" in name else name  # addresses differ by process
+    # Omit memory addresses, which differ between processes.
+    return " ".join(str(every).split()), zone.tzname(None) if " at 0x" in name else name
 
 
 def every_of(recorded: object) -> object:
-    """Convert a record's text for a timetable back to the argument `every`. "900s" becomes a `timedelta`."""
+    """Convert a record's timetable string back to an `every` argument. "900s" becomes a `timedelta`."""
     if isinstance(recorded, str) and recorded.endswith("s") and recorded[:-1].replace(".", "", 1).isdecimal():
         return timedelta(seconds=float(recorded[:-1]))
     return recorded
 
 
 def timetable_of(every: object, zone: tzinfo) -> Timetable:
-    """The timetable that the argument `every` describes."""
+    """Build the timetable for an `every` argument."""
     every = spelled_out(every)
     if isinstance(every, timedelta):
         if every < SHORTEST:
@@ -110,7 +110,7 @@ def timetable_of(every: object, zone: tzinfo) -> Timetable:
         if every in BEGINNINGS:
             return partial(next_beginning, BEGINNINGS[every], zone)
         if len(every.split()) == 5:
-            next_by_cron(every, zone, 0)  # raises now, and not in the schedule's thread
+            next_by_cron(every, zone, 0)  # validate now, rather than in the background
             return partial(next_by_cron, every, zone)
     raise InvalidArgument(
         f'every: expected a time like "03:00", an interval, a cron line of five fields, or one of {", ".join(NAMED)}, '
@@ -122,8 +122,8 @@ def timetable_of(every: object, zone: tzinfo) -> Timetable:
 def next_daily(at: time, zone: tzinfo, after: int) -> int:
     """Return the first instant after `after` at which the time of day in `zone` is `at`.
 
-    There is one such instant a day, also when the clocks change: a repeated time counts only the first time, and a
-    skipped time is shifted.
+    There is exactly one such instant a day, even when the clocks change: a repeated time counts only the first time,
+    and a skipped time is shifted.
     """
     today = date_of(after, zone).date()
     instants = (instant_of(datetime.combine(today + timedelta(days), at, zone)) for days in count(-1))
@@ -133,11 +133,11 @@ def next_daily(at: time, zone: tzinfo, after: int) -> int:
 def next_beginning(is_wanted: Callable[[datetime], bool], zone: tzinfo, after: int) -> int:
     """Return the next midnight that begins a day for which `is_wanted` is true.
 
-    This serves "@daily", "@weekly" and the like, which unlike other cron lines need no extra package.
+    This lets "@daily", "@weekly" and the like work without the `cron` extra.
     """
     while not is_wanted(day := date_of(after := next_daily(time(), zone, after), zone)):
         days = next(days for days in count(1) if is_wanted(day + timedelta(days)))
-        after += max(0, days - 2) * DAY_MS  # not all the way, since a day can be shorter
+        after += max(0, days - 2) * DAY_MS  # stop short, since a day can be less than 24 hours
     return after
 
 
@@ -148,7 +148,7 @@ def next_hour(zone: tzinfo, after: int) -> int:
 
 
 def next_by_cron(line: str, zone: tzinfo, after: int) -> int:
-    """The next instant that matches a cron line."""
+    """Return the first instant after `after` that matches a cron expression."""
     try:
         from cronsim import CronSim, CronSimError
     except ModuleNotFoundError:
@@ -165,8 +165,8 @@ def next_by_cron(line: str, zone: tzinfo, after: int) -> int:
 def latest_due(timetable: Timetable, after: int, now: int) -> int | None:
     """Return the last due instant in (`after`, `now`], or None if there is none.
 
-    A long outage can miss millions of runs, and one look at a cron line can take the background thread milliseconds.
-    So the search goes back from `now` in steps that double, and then bisects.
+    A long outage can miss millions of runs, and evaluating a cron expression can take milliseconds. The search
+    therefore goes back from `now` in doubling steps, and then bisects.
     """
     due, upper = timetable(after), now
     if due > now:

@@ -1,1 +1,1 @@
-"""Settings objects. `proxy.py` has what `store.settings` returns, and `live.py` the task that keeps it current."""
+"""Live settings. `proxy.py` defines the object that `store.settings` returns, and `live.py` keeps it up to date."""

@@ -1,10 +1,10 @@
-"""Publishes which settings the running processes use, with types and defaults, for an admin page in any process.
+"""Publishes the settings in use, with their types and defaults, so that an admin page in any process can show them.
 
 Each field is published as a *notice*: a lock in the store that no client waits for. The lock is named after the field's
 key. Its *note*, a text that is stored with a lock, describes the field. A process lists the notices first, and writes
 only those that are missing, different or about to expire. So the writes do not grow with the number of processes.
 
-The leader evicts no key that has such a notice (`_store/state/settings_in_use.pxd`).
+The leader never evicts a key that has such a notice (`_store/state/settings_in_use.pxd`).
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ PREFIX = b"\0setting:"
 HIDDEN = "**********"  # shown in place of a secret
 TTL_S = 600.0
 REVIEW_S = 120.0
-SETTLING_S = 1.0  # a short command, or a child that is forked for one job, writes nothing
+SETTLING_S = 1.0  # an initial delay, so that short-lived processes publish nothing
 RETRY_S = 10.0
-MAX_FIELDS = 500  # of one process, which may have a settings object for each of its tenants
+MAX_FIELDS = 500  # per process, which could have a settings object for each of many tenants
 MAX_TEXT = 200
 
 listed: PerProcess[set[object]] = PerProcess(set)
@@ -44,9 +44,9 @@ class Field(NamedTuple):
     """The description of one field of a settings model, for the admin page.
 
     Attributes:
-        type: its type, as a program writes it.
-        default: its default as JSON. None: it has none.
-        choices: all its values as JSON, if it has only a few.
+        type: the field's type, as written in source code.
+        default: the default value as JSON, or None if there is none.
+        choices: the allowed values as JSON, if there are only a few.
         is_secret: whether the page hides its value.
     """
 
@@ -70,8 +70,7 @@ class Field(NamedTuple):
     def _as_json(self) -> dict[str, object]:
         """Return the attributes for JSON, without `is_secret` if it is false.
 
-        So an ordinary field has the same note as in the older release 01a181e4, whose processes would otherwise replace
-        it.
+        This keeps an ordinary field's note the same as in release 01a181e4, whose processes would otherwise replace it.
         """
         return {name: value for name, value in self._asdict().items() if value is not False}
 
@@ -94,7 +93,7 @@ def field_of(held: Held) -> Field | None:
 async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Field], *, at_once: bool) -> None:
     """Post and renew the notices for the fields of one settings object, until this task is cancelled.
 
-    It begins after `SETTLING_S`, unless `at_once`. Only tenure's background thread runs it.
+    Starts after `SETTLING_S` seconds, unless `at_once` is true. Background thread only.
     """
     await asyncio.sleep(0 if at_once else SETTLING_S)
     named = ((PREFIX + prefix + name.encode(errors="replace"), field) for name, field in fields.items())
@@ -107,7 +106,7 @@ async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Fiel
         while True:
             try:
                 await review(backend, prefix, notes)
-            except TenureError as error:  # a leader of release 3757888 keeps no notes
+            except TenureError as error:  # for example, release 3757888 does not support notes
                 await asyncio.sleep(RETRY_S if error.retryable else max(REVIEW_S, backend.traits.poll_interval_s))
             else:
                 await asyncio.sleep(max(REVIEW_S, backend.traits.poll_interval_s))
@@ -118,7 +117,8 @@ async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Fiel
 async def review(backend: Backend, prefix: bytes, notes: Mapping[bytes, bytes]) -> None:
     first, end = span(PREFIX + prefix, None, None)
     notices = {
-        notice.name: notice for notice in map(held_from, await backend.query_async(holders_command(first, end or b""), None))
+        notice.name: notice
+        for notice in map(held_from, await backend.query_async(holders_command(first, end or b""), None))
     }
     ttl_s = max(TTL_S, 5 * backend.traits.poll_interval_s)
     for name, note in notes.items():

@@ -1,12 +1,12 @@
-"""Copies the mutable values of a settings instance for each reader, so that no request changes them for the next.
+"""Copies a settings instance's mutable values for each reader, so that one request cannot affect the next.
 
 An instance is examined once. Each later copy then visits only what is mutable, and a flat list or set costs one call.
 Containers, dataclasses and pydantic models are copied. Other objects, such as a lock that a model has made, are shared.
 
 A *copier* is a function that copies one particular value. An immutable value needs none.
 
-A copy cannot be put off until a reader changes the value. That needs a view or a subclass, and neither is a full
-substitute: serializers test for the exact type, and C code such as `heapq` changes a list without calling its methods.
+Copy-on-write is not an option. It would need a view or a subclass, and neither is a full substitute: serializers check
+for the exact type, and C code such as `heapq` modifies a list without calling its methods.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 __all__ = ["Copiers", "copiers_of", "is_slow", "own_copy"]
 
 Copier: TypeAlias = "Callable[[Any], Any]"
-Copiers: TypeAlias = "dict[int, tuple[object, Copier | None]]"  # by id: a value, and None if it needs no copy
+Copiers: TypeAlias = "dict[int, tuple[object, Copier | None]]"  # id -> (value, its copier or None)
 
-MAX_DEPTH = 100  # each level of a copy takes frames of its reader's stack
+MAX_DEPTH = 100  # each level of nesting uses frames on the reader's stack
 SLOW_NS = 20_000
 TRIES = 3
 PYDANTIC_SLOTS = ("__pydantic_extra__", "__pydantic_private__")
@@ -41,7 +41,7 @@ def copiers_of(instance: object) -> Copiers:
 
 
 def is_slow(copier: Copier, value: object) -> bool:
-    """Whether a copy takes `SLOW_NS` or more in each of several tries. A single one may have been interrupted."""
+    """Whether copying `value` takes at least `SLOW_NS`. Measured several times, to rule out interruptions."""
     for _ in range(TRIES):
         began_ns = time.perf_counter_ns()
         copier(value)
@@ -51,7 +51,7 @@ def is_slow(copier: Copier, value: object) -> bool:
 
 
 def own_copy(instance: Any) -> Any:
-    """Return a copy of `instance` that shares no mutable container or model with it. An immutable one is not copied."""
+    """Return a copy that shares no mutable containers or models with `instance`, or `instance` if it is immutable."""
     return instance if (copier := Search().copier_of(instance, 0)) is None else copier(instance)
 
 

@@ -1,7 +1,7 @@
 """`DeferredFeed`: the source of a settings object whose store is not open yet. Reading a field opens the store.
 
-The settings object is a proxy, which reads from a *source*: usually a `LiveSettings`, which keeps an instance of the
-*model* (the user's dataclass or pydantic model) current. Here the source is a substitute for one.
+A settings object is a proxy that reads from a *source*. This is usually a `LiveSettings`, which maintains an instance
+of the *model* (the user's dataclass or pydantic model). `DeferredFeed` takes its place until the store is open.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class DeferredFeed:
 
         `declare()` opens the store and returns the real settings object. `when_open(call)` runs `call` once it is open.
         """
-        Builder(model)  # refuses a wrong model now
+        Builder(model)  # reject an invalid model early
         self._declare = declare
         self._when_open = when_open
         self._live: LiveSettings | None = None
@@ -91,7 +91,7 @@ class DeferredFeed:
         return await (self._live or await asyncio.to_thread(self._feed)).wait_async(limit_s)
 
     def add_callback(self, callback: Callable[[Any, Any], object]) -> None:
-        """Register a callback once the store is open. This must not open it, since callbacks are added at import."""
+        """Register a callback once the store is open. This must not open the store, since it runs at import time."""
         self._when_open(lambda: self._feed().add_callback(callback))
 
 
@@ -103,7 +103,8 @@ def unread_instance(model: type, feed: Callable[[], LiveSettings]) -> object:
         __class__ = model
 
         def __getattr__(self, name: str) -> Any:
-            if takes_extras and not name.startswith("_") and name != "model_extra":  # only the store knows their names
+            # Extra fields are known only from the store.
+            if takes_extras and not name.startswith("_") and name != "model_extra":
                 return getattr(feed().current, name)
             if name.startswith("__") and name != "__dict__":
                 return getattr(model, name)

@@ -1,6 +1,6 @@
-"""`Expiries`: tells a settings object when one of its keys has expired, although no change has said so.
+"""`Expiries`: detects that a settings key has expired before the watch reports it.
 
-A watch reports an expiry only when the leader removes the key. Behind many other expired keys, that can take minutes.
+A watch reports an expiry only when the leader removes the key, which can take minutes if many keys have expired.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ if TYPE_CHECKING:
 __all__ = ["Expiries"]
 
 GRACE_S = 0.3  # without a backlog, the removal is reported within this time, and no read is needed
-MAX_AT_ONCE = 256  # requests, which share a connection with the reads of the settings
+MAX_AT_ONCE = 256  # limits concurrent TTL requests, which share a connection with settings reads
 
 
 class Expiries:
-    """The times at which the keys of one settings object expire. Only tenure's background thread uses it.
+    """Tracks when the keys of one settings object expire. Background thread only.
 
-    Without a replica, a task asks for the TTLs, so that the settings take changes meanwhile.
+    Without a replica, a separate task fetches the TTLs, so that updates to the settings are not held up.
     """
 
     def __init__(self, backend: Backend, notifier: Notifier) -> None:
@@ -49,9 +49,9 @@ class Expiries:
         return bool(self._answers)
 
     def review(self, shown: Set[bytes], changed: Set[bytes]) -> bool:
-        """Look up the TTLs that may be new. Returns whether a key that the settings show may have expired.
+        """Look up any TTLs that may have changed. Returns whether one of the keys in `shown` may have expired.
 
-        Raises the error of a request that has failed.
+        If a TTL request has failed, this raises its error.
         """
         answers, self._answers = self._answers, {}
         overdue = {key for key, due in self._due.items() if due <= now_s() and key in shown}
@@ -74,7 +74,7 @@ class Expiries:
         return may_have_expired
 
     def close(self) -> None:
-        """Cancel the requests under way."""
+        """Cancel any pending requests."""
         if self._asking is not None:
             self._asking.cancel()
 
@@ -85,5 +85,5 @@ class Expiries:
             answers = zip(keys, await asyncio.gather(*requests, return_exceptions=True), strict=True)
             self._answers |= {
                 key: answer for key, answer in answers if key not in self._unknown
-            }  # it has changed again
+            }  # skip keys that changed again during the request
             self._notifier.notify()

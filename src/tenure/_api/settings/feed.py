@@ -33,7 +33,7 @@ C = TypeVar("C", bound="Callable[[Any, Any], object]")
 
 
 class Feed:
-    """The state of a settings object's updates; get it as `tenure.feed_of(settings)`. Any thread may use it."""
+    """The update status of a settings object, returned by `tenure.feed_of(settings)`. Thread-safe."""
 
     def __init__(self, settings: object) -> None:
         source = source_of(settings)
@@ -43,22 +43,22 @@ class Feed:
 
     @property
     def is_current(self) -> bool:
-        """Whether the settings are being kept up to date. Turns false a few seconds after contact was lost."""
+        """Whether the settings are up to date. Becomes false a few seconds after contact with the group is lost."""
         return self._live.is_current()
 
     @property
     def errors(self) -> dict[str, str]:
-        """Why stored values were rejected, by the name of their field."""
+        """A mapping from field names to the reasons why their stored values were rejected."""
         return self._live.errors()
 
     def wait(self, timeout: Duration | None = None) -> bool:
         """Wait until the settings show every write that was acknowledged before this call.
 
         Args:
-            timeout: seconds to wait; None: without a limit.
+            timeout: seconds to wait, or None to wait indefinitely.
 
         Returns:
-            True, or False if the timeout has passed first.
+            True if the settings are up to date, or False on timeout.
         """
         return self._live.wait(math.inf if timeout is None else as_seconds("timeout", timeout))
 
@@ -67,13 +67,13 @@ class Feed:
         return await self._live.wait_async(math.inf if timeout is None else as_seconds("timeout", timeout))
 
     def on_change(self, callback: C) -> C:
-        """Register a function that is called after each change of the settings.
+        """Register a function to be called whenever the settings change.
 
-        Callbacks run one after the other in a thread of their own, and changes that arrive meanwhile count as one. A
-        coroutine function runs on the event loop that is running now, or else on a new one.
+        Callbacks run one at a time in a separate thread. Changes that arrive while they run are merged into one. A
+        coroutine function runs on the event loop from which it was registered, or on a new one if there is none.
 
         Args:
-            callback: is called as `callback(before, after)`, with two instances of the model.
+            callback: called as `callback(before, after)`, with two instances of the model.
 
         Returns:
             `callback`, so that this method works as a decorator.
@@ -85,7 +85,7 @@ class Feed:
             inspect.signature(callback).bind(None, None)
         except TypeError:
             raise InvalidArgument("callback: expected a function of (before, after)", field="callback") from None
-        except ValueError:  # it is compiled, and has no signature
+        except ValueError:  # some compiled functions have no signature
             pass
         loop = asyncio._get_running_loop()
         find_loop = None if loop is None else weakref.ref(loop)  # the program may drop its loop without closing it
@@ -102,7 +102,7 @@ def call_back(
     if not inspect.iscoroutine(result := callback(*instances)):
         return
     loop = None if find_loop is None else find_loop()
-    if loop is None or not here[0] or not loop.is_running():  # a forked child has its parent's loop, which never runs
+    if loop is None or not here[0] or not loop.is_running():  # a loop inherited through a fork never runs
         asyncio.run(result)
         return
     task = asyncio.run_coroutine_threadsafe(result, loop)
@@ -113,10 +113,10 @@ def call_back(
 
 
 def feed_of(settings: object) -> Feed:
-    """Return the `Feed` of a settings object, which tells whether the object is current and reports its changes.
+    """Return a settings object's `Feed`, which reports its changes and whether it is up to date.
 
     Args:
-        settings: what `store.settings` has returned.
+        settings: an object returned by `store.settings`.
 
     Raises:
         InvalidArgument: `settings` is any other object, such as a copy.

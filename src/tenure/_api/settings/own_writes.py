@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 
 __all__ = ["Follower", "add", "followers", "remove", "show", "show_async"]
 
-WAIT_S = 1.0  # the write has succeeded, so the wait for the settings is short and raises nothing
+WAIT_S = 1.0  # the write has already succeeded, so this wait is short and never raises
 
 
 class Follower(Protocol):
-    """What a writer needs of a `LiveSettings`, which keeps one settings object current."""
+    """The part of the `LiveSettings` interface that writers use."""
 
     prefix: bytes
 
@@ -33,8 +33,8 @@ class Follower(Protocol):
     async def refresh_async(self, limit_s: float) -> bool: ...
 
 
-followers: dict[bytes, set[Follower]] = {}  # by prefix; of all stores, since two stores may reach the same group
-lengths: set[int] = set()  # of the prefixes
+followers: dict[bytes, set[Follower]] = {}  # by prefix; shared by all stores, since two can reach the same group
+lengths: set[int] = set()  # the lengths of the registered prefixes
 
 
 def add(follower: Follower) -> None:
@@ -49,7 +49,7 @@ def remove(follower: Follower) -> None:
 
 
 def show(keys: Iterable[Key], deadline: float | None) -> None:
-    """Wait until the settings objects show a finished write to `keys`: at most `WAIT_S`, and not beyond `deadline`."""
+    """Wait for settings objects to reflect a completed write to `keys`, for up to `WAIT_S` or until `deadline`."""
     deadline = min(now_s() + WAIT_S, deadline or math.inf)
     for follower in concerned(keys):
         follower.refresh(deadline - now_s())
