@@ -6,7 +6,7 @@ Terms used throughout the package:
 - A *backend* (`Backend`) gives access to one group, through a member in this process, a connection, or PostgreSQL.
 - A *replica* is a copy of a group's data in this machine's memory. Not every backend has one. A *view* (`View`) is the
   object that reads a replica.
-- A *fence* waits until the replica shows every acknowledged write, so that the reads after it are linearizable.
+- A *fence* waits until the replica reflects every acknowledged write, so that the reads after it are linearizable.
 - A *lease* is the leader's right to answer such reads from memory without waiting. A *grant* gives a follower the same
   right. A lease or grant *covers* the reads that it allows.
 - To *pin* a state is to keep it readable while later writes are applied. A *version* numbers these states.

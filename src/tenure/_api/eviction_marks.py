@@ -48,7 +48,7 @@ def mark(backend: Backend, database: int, evictable: bool | None, timeout_s: flo
 
 
 async def mark_async(backend: Backend, database: int, evictable: bool | None, timeout_s: float | None) -> None:
-    """The asyncio form of `mark`."""
+    """The asyncio version of `mark`."""
     if is_due(backend, database, evictable):
         request = commands.mark_evictable(database, CHOICES[evictable])
         try:

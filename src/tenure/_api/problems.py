@@ -87,7 +87,7 @@ def problem_of(held: Held) -> Problem | None:
 
 
 def report(backend: Backend, kind: Kind, subject: bytes, message: str, *, lasting: bool) -> None:
-    """Publish a notice in the background. Any thread.
+    """Publish a notice in the background. Thread-safe.
 
     A `lasting` notice stays until `resolve`. Any other notice expires after a minute.
     """
@@ -95,7 +95,7 @@ def report(backend: Backend, kind: Kind, subject: bytes, message: str, *, lastin
 
 
 def resolve(backend: Backend, kind: Kind, subject: bytes) -> None:
-    """Remove a lasting notice that this process has reported. Any thread."""
+    """Remove a lasting notice that this process has reported. Thread-safe."""
     background().post(lambda: board().remove((backend, kind, subject[:MAX_SUBJECT])))
 
 

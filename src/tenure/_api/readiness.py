@@ -34,7 +34,7 @@ def is_ready(groups: Groups, timeout: Duration) -> bool:
 
 
 async def is_ready_async(groups: Groups, timeout: Duration) -> bool:  # noqa: ASYNC109
-    """The asyncio form of `is_ready`."""
+    """The asyncio version of `is_ready`."""
     deadline = deadline_of(timeout)
     try:
         for backend in groups.backends:

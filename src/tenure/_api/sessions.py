@@ -75,7 +75,7 @@ class Session:
                     self._open[number] = now_s() + UNDER_WAY_S
 
     async def once_async(self, request: bytes, send: Callable[[bytes], Awaitable[T]]) -> T:
-        """The asyncio form of `once`."""
+        """The asyncio version of `once`."""
         ticket: list[int] = []
         is_over = False
         try:

@@ -1,4 +1,4 @@
-"""Builds the store keys of a cached function, from its name and the values of its arguments. Any thread.
+"""Builds the store keys of a cached function, from its name and the values of its arguments. Thread-safe.
 
 Each argument is converted to its *form*: a canonical string that is the same in every process. The key contains a hash
 of these forms. Forms must never change, because stored entries and other releases rely on getting the same keys.

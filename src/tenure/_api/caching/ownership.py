@@ -1,4 +1,4 @@
-"""`Ownership`: keeps functions that have the same default name from getting each other's results. Any thread.
+"""`Ownership`: keeps functions that have the same default name from getting each other's results. Thread-safe.
 
 Cache keys include neither a function's code nor its captured values. Within a process, a name is therefore reserved for
 its first definition in a file, and for the captured values of the first closure that is called. The check happens on a

@@ -36,7 +36,7 @@ class Cached(Protocol[P, R_co]):
         """
 
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Delete the cached result for these arguments. Computations already in progress will not be cached.
+        """Delete the cached result for these arguments. Later calls only see computations that start after this.
 
         Args:
             *args: the positional arguments of the call.
@@ -47,7 +47,7 @@ class Cached(Protocol[P, R_co]):
         """
 
     def invalidate_all(self) -> None:
-        """Delete all of the function's cached results. Computations already in progress will not be cached.
+        """Delete all of the function's cached results. Later calls only see computations that start after this.
 
         Raises:
             Timeout, OutcomeUnknown: the store did not answer, so some results may still be cached.
@@ -64,13 +64,13 @@ class AsyncCached(Protocol[P, R_co]):
         """
 
     async def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Delete the cached result for these arguments. Computations already in progress will not be cached.
+        """Delete the cached result for these arguments. Later calls only see computations that start after this.
 
         See `Cached.invalidate`.
         """
 
     async def invalidate_all(self) -> None:
-        """Delete all of the function's cached results. Computations already in progress will not be cached.
+        """Delete all of the function's cached results. Later calls only see computations that start after this.
 
         See `Cached.invalidate_all`.
         """

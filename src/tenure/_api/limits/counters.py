@@ -72,7 +72,7 @@ def perform(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
 
 
 async def perform_async(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
-    """The asyncio form of `perform`."""
+    """The asyncio version of `perform`."""
     reply = None
     while True:
         try:

@@ -187,7 +187,7 @@ class Credit:
         """
         try:
             held = await self._backend.query_async(holders_command(RESERVATION, RESERVATION[:-1] + b";"), None)
-        except InvalidArgument:  # a member of the older release 3757888 can only list all locks
+        except InvalidArgument:  # a member of release 3757888 can only list all locks
             held = await self._backend.query_async([b"TENURE.LOCKS"], None)
         others: dict[bytes, int] = {}
         for name, *_ in held:

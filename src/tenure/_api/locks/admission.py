@@ -112,7 +112,7 @@ class Attempt:
             raise
 
     async def run_async(self, steps: Steps[Listing]) -> Listing:
-        """The asyncio form of `run`."""
+        """The asyncio version of `run`."""
         try:
             step = advance(steps, None)
             while not isinstance(step, Listing):

@@ -65,7 +65,7 @@ class Entering:
             raise
 
     async def run_async(self) -> Acquisition:
-        """The asyncio form of `run`."""
+        """The asyncio version of `run`."""
         try:
             with Wait(self._terms):
                 self._terms.backend.attach()

@@ -228,11 +228,11 @@ class Lock(LockObject[Loss]):
         """Return the lock's current `LockOwner`, which can be any process, or None if the lock is free.
 
         Args:
-            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+            timeout: seconds to wait for an answer. Defaults to the store's timeout (normally 10 s).
 
         Raises:
-            Timeout: no answer came in time, for example because the group has no leader.
-            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+            Timeout: no answer arrived in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. See `tenure.errors`.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return owner_from(spans.query(self._terms.backend, self._question(), limit_s))
@@ -247,15 +247,15 @@ class Lock(LockObject[Loss]):
             token: the holder's token, as returned by `owner`.
             force: free the lock immediately. Use this only if you know that the holder is dead. A live holder only
                 finds out at its next renewal, and until then runs concurrently with the next holder.
-            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+            timeout: seconds to wait for an answer. Defaults to the store's timeout (normally 10 s).
 
         Returns:
             Whether that holder had the lock. If not, nothing was changed.
 
         Raises:
             Refused: the leader or the store's feature level is too old, for example just after an upgrade.
-            Timeout: the request was not accepted in time, and has no effect.
-            OutcomeUnknown: no answer came, so the holder may or may not be revoked.
+            Timeout: the request was not accepted in time and had no effect.
+            OutcomeUnknown: no answer arrived, so the holder may or may not be revoked.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return revoke(self._terms.backend, self._terms.name, token, limit_s, force=force)
@@ -457,7 +457,7 @@ def give_back(acquisition: Acquisition | None) -> None:
 
 
 async def give_back_async(acquisition: Acquisition | None) -> None:
-    """The asyncio form of `give_back`."""
+    """The asyncio version of `give_back`."""
     if acquisition is None:
         return
     keeper = renewals()

@@ -56,7 +56,7 @@ def revoke(backend: Backend, name: bytes, token: int, timeout_s: float | None, *
 async def revoke_async(
     backend: Backend, name: bytes, token: int, timeout_s: float | None, *, force: bool = False
 ) -> bool:
-    """The asyncio form of `revoke`."""
+    """The asyncio version of `revoke`."""
     check_arguments(token, force)
     deadline, command = deadline_of(timeout_s), holders_command(name, name + b"\0")
     with explaining_refusals(force):

@@ -214,7 +214,7 @@ class Waitlist:
             except asyncio.CancelledError:  # the party's last waiter has left
                 await leave_queue(turn)
                 raise
-            except Exception as error:  # noqa: BLE001 - the callers raise it
+            except Exception as error:  # noqa: BLE001 - re-raised in the callers
                 self._answer(dict.fromkeys(party.waiters, Closed(CLOSED) if turn.is_unwanted else error))
             await leave_queue(turn)
             if not party.waiters:
@@ -256,7 +256,7 @@ class Waitlist:
         attempt = Attempt([first := party.first], self.note_release)
         try:
             listing = await attempt.run_async(attempt.look())
-        except Exception as error:  # noqa: BLE001 - the caller raises it
+        except Exception as error:  # noqa: BLE001 - re-raised in the caller
             self._answer({first: error})
             return None
         self._answered_at = now_s()
@@ -270,7 +270,7 @@ class Waitlist:
         try:
             listing = await attempt.run_async(attempt.take())
             outcomes, self._answered_at = dict(attempt.permits), now_s()
-        except Exception as error:  # noqa: BLE001 - the callers raise it
+        except Exception as error:  # noqa: BLE001 - re-raised in the callers
             outcomes = dict.fromkeys(chosen, error)
         for waiter in outcomes:
             self._remove(waiter)
@@ -346,7 +346,7 @@ async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
     error: Exception = terms.held()
     try:
         await terms.backend.query_async(holders_command(terms.name, terms.name + b"\0"), acquisitions.GRACE_S)
-    except Exception as failure:  # noqa: BLE001 - the caller raises it
+    except Exception as failure:  # noqa: BLE001 - re-raised in the caller
         error = failure
     if leaving is not None:
         await asyncio.wait([leaving], timeout=max(0.0, ends_at - now_s()))

@@ -24,7 +24,7 @@ __all__ = ["DeferredFeed"]
 
 
 class DeferredFeed:
-    """A substitute for a `LiveSettings` that opens the store on first use, and then delegates. Any thread."""
+    """A substitute for a `LiveSettings` that opens the store on first use, and then delegates. Thread-safe."""
 
     def __init__(
         self,
@@ -80,14 +80,14 @@ class DeferredFeed:
         return self._feed().errors()
 
     def wait(self, limit_s: float) -> bool:
-        """Open the store if necessary, and wait until the settings show every acknowledged write.
+        """Open the store if necessary, and wait until the settings reflect every acknowledged write.
 
         Returns False if `limit_s` seconds pass first.
         """
         return self._feed().wait(limit_s)
 
     async def wait_async(self, limit_s: float) -> bool:
-        """The asyncio form of `wait`."""
+        """The asyncio version of `wait`."""
         return await (self._live or await asyncio.to_thread(self._feed)).wait_async(limit_s)
 
     def add_callback(self, callback: Callable[[Any, Any], object]) -> None:

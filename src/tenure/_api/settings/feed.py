@@ -52,7 +52,7 @@ class Feed:
         return self._live.errors()
 
     def wait(self, timeout: Duration | None = None) -> bool:
-        """Wait until the settings show every write that was acknowledged before this call.
+        """Wait until the settings reflect every write that was acknowledged before this call.
 
         Args:
             timeout: seconds to wait, or None to wait indefinitely.
@@ -63,7 +63,7 @@ class Feed:
         return self._live.wait(math.inf if timeout is None else as_seconds("timeout", timeout))
 
     async def wait_async(self, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
-        """Wait until the settings show every write that was acknowledged before this call. See `Feed.wait`."""
+        """Wait until the settings reflect every write that was acknowledged before this call. See `Feed.wait`."""
         return await self._live.wait_async(math.inf if timeout is None else as_seconds("timeout", timeout))
 
     def on_change(self, callback: C) -> C:

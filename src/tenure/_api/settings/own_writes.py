@@ -38,7 +38,7 @@ lengths: set[int] = set()  # the lengths of the registered prefixes
 
 
 def add(follower: Follower) -> None:
-    """Register a settings object, so that writes to its keys wait for it. Any thread."""
+    """Register a settings object, so that writes to its keys wait for it. Thread-safe."""
     lengths.add(len(follower.prefix))
     followers.setdefault(follower.prefix, set()).add(follower)
 
@@ -56,7 +56,7 @@ def show(keys: Iterable[Key], deadline: float | None) -> None:
 
 
 async def show_async(keys: Iterable[Key], deadline: float | None) -> None:
-    """The asyncio form of `show`."""
+    """The asyncio version of `show`."""
     deadline = min(now_s() + WAIT_S, deadline or math.inf)
     for follower in concerned(keys):
         await follower.refresh_async(deadline - now_s())
