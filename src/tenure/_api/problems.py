@@ -45,7 +45,7 @@ Name: TypeAlias = "tuple[Backend, Kind, bytes]"
 KINDS: tuple[Kind, ...] = get_args(Kind)
 PREFIX = b"\0problem:"
 LASTING_S = 30.0  # the TTL of a notice that is renewed
-PASSING_S = 60.0  # the TTL of a notice that is not renewed
+TRANSIENT_S = 60.0  # the TTL of a notice that is not renewed
 RENEWAL_S = 10.0
 MAX_NOTICES = 100  # per process
 MAX_SUBJECT = 900
@@ -148,7 +148,7 @@ class Board:
         note = (own_note() + b"\n" + message.encode(errors="replace"))[:MAX_NOTE]
         await self._send(name, locks.GIVE_BACK)  # release first, because a renewal would keep the old note
         while not name[0].is_closed():
-            await self._send(name, locks.TAKE, LASTING_S if lasting else PASSING_S, note)
+            await self._send(name, locks.TAKE, LASTING_S if lasting else TRANSIENT_S, note)
             await asyncio.sleep(RENEWAL_S)
             if not lasting:
                 return

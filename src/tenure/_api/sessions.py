@@ -29,7 +29,7 @@ T = TypeVar("T")
 NUMBERED = b"\x03"  # the first byte of a numbered request
 SMALL_ANSWER_BYTES = 64  # the group always stores answers up to this size
 REPEATED_S = 43200.0  # how long a write may be resent; members forget their answers after a day
-UNDER_WAY_S = 10.0  # how long an abandoned request may still arrive at a member
+IN_FLIGHT_S = 10.0  # how long an abandoned request may still arrive at a member
 
 
 class Session:
@@ -72,7 +72,7 @@ class Session:
                 if is_over:
                     self._open.pop(number, None)
                 else:
-                    self._open[number] = now_s() + UNDER_WAY_S
+                    self._open[number] = now_s() + IN_FLIGHT_S
 
     async def once_async(self, request: bytes, send: Callable[[bytes], Awaitable[T]]) -> T:
         """The asyncio version of `once`."""
@@ -90,7 +90,7 @@ class Session:
                 if is_over:
                     self._open.pop(number, None)
                 else:
-                    self._open[number] = now_s() + UNDER_WAY_S
+                    self._open[number] = now_s() + IN_FLIGHT_S
 
     def _begin(self, request: bytes, ticket: list[int]) -> bytes:
         """Return `request` with a new sequence number.

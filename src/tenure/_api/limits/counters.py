@@ -200,7 +200,7 @@ def look(batch: Batch, grant: Grant) -> Steps[None]:
     for window, questions in batch.items():
         stored = [next(values) for _ in window.counters]
         try:
-            take_in(window, stored, grant)
+            update_window(window, stored, grant)
         except TenureError as error:
             for question in questions:
                 question.answer(error)
@@ -209,7 +209,7 @@ def look(batch: Batch, grant: Grant) -> Steps[None]:
 def survey(window: Window, grant: Grant) -> Steps[bytes | None]:
     """Read one window's count and, if unknown, its end, and update the window. Returns the counter's stored value."""
     stored: list[bytes | None] = yield VALUES, list(window.counters)
-    take_in(window, stored, grant)
+    update_window(window, stored, grant)
     if stored[0] is not None and not window.is_end_known:
         asked_at = now_s()
         left_ms = (yield TTL_MS, [window.counters[0]]) or 0
@@ -217,11 +217,11 @@ def survey(window: Window, grant: Grant) -> Steps[bytes | None]:
     return stored[0]
 
 
-def take_in(window: Window, found: list[bytes | None], grant: Grant) -> None:
-    """Update a window from `found`, the stored values of its counters."""
-    count, now = number_in(found[0]), now_s()
+def update_window(window: Window, stored: list[bytes | None], grant: Grant) -> None:
+    """Update a window from `stored`, the stored values of its counters."""
+    count, now = number_in(stored[0]), now_s()
     if window.slides:
-        window.previous = number_in(found[1])
+        window.previous = number_in(stored[1])
     elif count < window.others + window.confirmed:  # the counter was reset, or has expired
         window.is_end_known = False
     confirm(window, count, 0, [], grant, now)

@@ -62,8 +62,8 @@ def listing_from(queue: Terms, reply: list[Any]) -> Listing:
 
     The reply can include other semaphores whose names start with this name and a zero byte. Those are filtered out.
     """
-    own = [held_from(one) for one in reply if one[0].rpartition(b"\0")[0] == queue.family]
-    permits = sorted((one for one in own if one.name != queue.name), key=lambda one: one.token)
+    own = [held_from(element) for element in reply if element[0].rpartition(b"\0")[0] == queue.family]
+    permits = sorted((held for held in own if held.name != queue.name), key=lambda held: held.token)
     return Listing(permits, len(permits) < len(own))
 
 
@@ -125,7 +125,7 @@ class Attempt:
     def _fail(self, error: BaseException) -> None:
         for permit in self.permits.values():
             discard(permit)
-        if isinstance(error, LockHeld) and any(one.is_unwanted for one in self.permits.values()):
+        if isinstance(error, LockHeld) and any(permit.is_unwanted for permit in self.permits.values()):
             raise renewals().refusal() from None
 
     def look(self) -> Steps[Listing]:
@@ -143,30 +143,30 @@ class Attempt:
         """Take the permits, list the semaphore, and release those permits that have too many ahead of them."""
         began = now_s()
         permits = list(map(self._new_permit, self._waiters))
-        yield together([(one.take, one.take_async, (self._deadline,)) for one in permits])
+        yield together([(permit.take, permit.take_async, (self._deadline,)) for permit in permits])
         was_quick = now_s() < began + self._terms.certain_s  # otherwise release 01a181e4 may omit a permit
         for permit in permits:
             renewals().keep(permit)
         listing = yield from self._look_promptly()
-        listed = {one.token for one in listing.permits}
+        listed = {permit.token for permit in listing.permits}
         confirmed = [
-            one
-            for one in permits
-            if one.token in listed
+            permit
+            for permit in permits
+            if permit.token in listed
             if len(listed) <= self._size
-            or (was_quick and count_ahead(listing.permits, one.token, self._size) < self._size)
+            or (was_quick and count_ahead(listing.permits, permit.token, self._size) < self._size)
         ]
         if confirmed and self._backend.traits.may_lose_renewals:
             confirmed = yield from self._take_again(confirmed)
-        if any(one.is_unwanted for one in permits):
+        if any(permit.is_unwanted for permit in permits):
             raise renewals().refusal()
-        admitted = {one for one in confirmed if not one.is_lost()}
-        if surplus := [one for one in permits if one not in admitted]:
+        admitted = {permit for permit in confirmed if not permit.is_lost()}
+        if surplus := [permit for permit in permits if permit not in admitted]:
             for permit in surplus:
                 permit.until = 0.0
                 permit.block.entries.clear()
-            yield together([(give_back, give_back_async, (one,)) for one in surplus])
-            self.permits = {waiter: one for waiter, one in self.permits.items() if one in admitted}
+            yield together([(give_back, give_back_async, (permit,)) for permit in surplus])
+            self.permits = {waiter: permit for waiter, permit in self.permits.items() if permit in admitted}
         return listing
 
     def _new_permit(self, waiter: Waiter) -> Acquisition:
@@ -186,11 +186,11 @@ class Attempt:
         those holders stop. The second request waits out that pause, or fails at the deadline.
         """
         backend, left_s = self._backend, max(0.0, self._deadline - now_s())
-        requests = (one.request(locks.TAKE, math.ceil(min(left_s * 1000, locks.FOR_EVER_MS))) for one in permits)
+        requests = (permit.request(locks.TAKE, math.ceil(min(left_s * 1000, locks.FOR_EVER_MS))) for permit in permits)
         answers = yield together(
-            [(backend.send, backend.send_async, (one, left_s + acquisitions.GRACE_S)) for one in requests]
+            [(backend.send, backend.send_async, (request, left_s + acquisitions.GRACE_S)) for request in requests]
         )
-        return [one for one, answer in zip(permits, answers, strict=True) if locks.decode(answer) == one.token]
+        return [permit for permit, answer in zip(permits, answers, strict=True) if locks.decode(answer) == permit.token]
 
     def _look_promptly(self) -> Steps[Listing]:
         """List the permits, retrying until an answer arrives fast enough to trust. Raises `Timeout` if none does.

@@ -93,14 +93,14 @@ class Entering:
         """Whether blocking this thread would stall asyncio tasks that hold all permits or are ahead in the queue."""
         caller, terms = self._waiter.block.caller, self._terms
         permits = [
-            one.block
-            for one in dict(renewals().acquisitions)
-            if one.block.caller.thread == caller.thread and one.terms.backend is terms.backend
-            if one.terms.family == terms.family and one.terms.name != terms.name and not one.is_over()
+            other.block
+            for other in dict(renewals().acquisitions)
+            if other.block.caller.thread == caller.thread and other.terms.backend is terms.backend
+            if other.terms.family == terms.family and other.terms.name != terms.name and not other.is_over()
         ]
         stopped = sum(not caller.is_like(block.caller) and block.needs_thread_of(caller) for block in permits)
         return stopped >= self._size or any(
-            one.block.needs_thread_of(caller) for one in dict(self._waitlist.waiting_tasks)
+            waiter.block.needs_thread_of(caller) for waiter in dict(self._waitlist.waiting_tasks)
         )
 
     def _own_permit(self) -> Acquisition | None:

@@ -101,7 +101,7 @@ class LockObject(Generic[L]):
             acquisition = acquisition.successor[None]
         return acquisition
 
-    def _question(self) -> list[bytes]:
+    def _owner_query(self) -> list[bytes]:
         return holders_command(self._terms.name, self._terms.name + b"\0")
 
     # -------------------------------------------------------------------------------------------------------- entering
@@ -235,7 +235,7 @@ class Lock(LockObject[Loss]):
             TenureError: any other failure, such as `InvalidArgument` or `Closed`. See `tenure.errors`.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return owner_from(spans.query(self._terms.backend, self._question(), limit_s))
+        return owner_from(spans.query(self._terms.backend, self._owner_query(), limit_s))
 
     def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:
         """Revoke the lock from the holder with this token, in any process, so that it can no longer be renewed.
@@ -358,7 +358,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         See `Lock.owner`.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return owner_from(await spans.query_async(self._terms.backend, self._question(), limit_s))
+        return owner_from(await spans.query_async(self._terms.backend, self._owner_query(), limit_s))
 
     async def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
         """Revoke the lock from the holder with this token, in any process, so that it can no longer be renewed.

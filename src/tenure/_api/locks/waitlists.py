@@ -72,7 +72,7 @@ class Party:
     def next_for(self, held: int) -> list[Waiter]:
         """Return the leading waiters that have the same size and can be admitted while `held` permits are taken."""
         size = self.first.size
-        alike = takewhile(lambda one: one.size == size, self.waiters)
+        alike = takewhile(lambda waiter: waiter.size == size, self.waiters)
         return list(islice(alike, max(0, min(size - held, MAX_AT_ONCE))))
 
 
@@ -174,7 +174,7 @@ class Waitlist:
         if self._queued:
             await asyncio.sleep(self._gathers_until - now_s())
         party, self._arrived = self._arrived, Party()
-        party.waiters = OrderedDict.fromkeys(sorted(party.waiters, key=lambda one: one.number))
+        party.waiters = OrderedDict.fromkeys(sorted(party.waiters, key=lambda waiter: waiter.number))
         return party
 
     async def _admit_at_once(self, party: Party) -> None:
@@ -233,7 +233,7 @@ class Waitlist:
                 listing = await self._look(party)
                 continue
             released = {self._released.popleft() for _ in range(len(self._released))}
-            listing = listing._replace(permits=[one for one in listing.permits if one.token not in released])
+            listing = listing._replace(permits=[permit for permit in listing.permits if permit.token not in released])
             if chosen := party.next_for(len(listing.permits)):
                 outcomes, listing = await self._attempt(chosen)
                 if not party.waiters:
@@ -242,7 +242,7 @@ class Waitlist:
                 if len(outcomes) == len(chosen):
                     pause_s = FIRST_POLL_S
                     continue
-                self._note_waiting([one for one in chosen if one in party.waiters])
+                self._note_waiting([waiter for waiter in chosen if waiter in party.waiters])
                 self._released.clear()  # releasing surplus permits does not create vacancies
                 listing = None
             if not await self._notifier.wait_for_async(lambda: self._released, min(pause_s, turn.terms.pause_s)):
@@ -284,7 +284,7 @@ class Waitlist:
             waiter.answer(own_copy(outcome) if isinstance(outcome, TenureError) and len(outcomes) > 1 else outcome)
         if admitted := [waiter for waiter, outcome in outcomes.items() if isinstance(outcome, Acquisition)]:
             # Double the limit on each restart. Otherwise tasks on a slow event loop would never be admitted.
-            limit_s = QUEUE_TTL_S * 2 ** min(max(one.restarts for one in admitted), MAX_DOUBLINGS)
+            limit_s = QUEUE_TTL_S * 2 ** min(max(waiter.restarts for waiter in admitted), MAX_DOUBLINGS)
             asyncio.get_running_loop().call_later(limit_s, self._pass_over, admitted)
 
     def _pass_over(self, admitted: list[Waiter]) -> None:
@@ -294,7 +294,7 @@ class Waitlist:
             if isinstance(permit := waiter.collect(), Acquisition):
                 discard(permit)
                 threads.add(waiter.block.caller.thread)
-        for waiter in [one for one in self._party_of if one.block.caller.thread in threads] if threads else ():
+        for waiter in [other for other in self._party_of if other.block.caller.thread in threads] if threads else ():
             self._dismiss(waiter)
             waiter.answer(None)
 

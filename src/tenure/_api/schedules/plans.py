@@ -73,7 +73,7 @@ class Plan:
         """Return a copy of `record` with this plan's timetable and time zone."""
         return replace(record, every=self._description[0], tz=self._description[1])
 
-    def is_that_of(self, record: Record) -> bool:
+    def matches(self, record: Record) -> bool:
         """Whether `record` was written under this plan's timetable.
 
         Records from release 3757888 do not include a timetable. They match if their due time fits this timetable.

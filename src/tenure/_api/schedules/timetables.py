@@ -71,7 +71,7 @@ def zone_of(tz: str | tzinfo) -> tzinfo:
         ) from None
 
 
-def spelled_out(every: object) -> object:
+def normalized(every: object) -> object:
     """Convert seconds to a `timedelta`, and a name like "@daily" to its cron expression."""
     if isinstance(every, int | float) and not isinstance(every, bool) and 0 <= every < LONGEST_S:
         return timedelta(seconds=every)
@@ -80,7 +80,7 @@ def spelled_out(every: object) -> object:
 
 def description_of(every: object, zone: tzinfo) -> tuple[str, str | None]:
     """Return the timetable and time zone as the strings stored in a record. The zone is None for an interval."""
-    if isinstance(every := spelled_out(every), timedelta):
+    if isinstance(every := normalized(every), timedelta):
         return f"{every // MILLISECOND / 1000:.3f}".rstrip("0").removesuffix(".") + "s", None
     name = str(zone)
     # Omit memory addresses, which differ between processes.
@@ -96,7 +96,7 @@ def every_of(recorded: object) -> object:
 
 def timetable_of(every: object, zone: tzinfo) -> Timetable:
     """Build the timetable for an `every` argument."""
-    every = spelled_out(every)
+    every = normalized(every)
     if isinstance(every, timedelta):
         if every < SHORTEST:
             raise InvalidArgument(f"every: an interval is at least {SHORTEST.total_seconds()} s", field="every")

@@ -77,7 +77,7 @@ class Search:
             return copy.copy
         if isinstance(value, dict | list | collections.deque):
             parts = self._mutable(list(value.items() if isinstance(value, dict) else enumerate(value)), depth)
-            return with_copied_parts(parts, lambda made, key, part: made.__setitem__(key, part))
+            return with_copied_parts(parts, lambda copied, key, part: copied.__setitem__(key, part))
         if isinstance(value, tuple):
             copiers = {key: copier for key, _, copier in self._mutable(enumerate(value), depth)}
             return tuple_copier(copiers) if copiers else None
@@ -101,10 +101,10 @@ def attributes_of(value: Any) -> list[tuple[str, Any]]:
 
 def with_copied_parts(parts: list[tuple[Any, Any, Copier]], put: Callable[[Any, Any, Any], None]) -> Copier:
     def copier(value: Any) -> Any:
-        made = copy.copy(value)
+        copied = copy.copy(value)
         for key, part, copy_part in parts:
-            put(made, key, copy_part(part))
-        return made
+            put(copied, key, copy_part(part))
+        return copied
 
     return copier if parts else copy.copy
 
