@@ -1,1 +1,1 @@
-"""The import paths of earlier releases."""
+"""Keeps the import paths of earlier releases working."""

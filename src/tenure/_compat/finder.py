@@ -1,4 +1,4 @@
-"""Serves the table in `paths.py` to `import`. Python asks this finder last, so it hides no file and costs nothing."""
+"""An import hook for the old paths in `paths.py`. It runs last, so it never shadows or slows a normal import."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ __all__ = ["MovedModules", "moved_module"]
 
 
 class SplitModule(ModuleType):
-    """An old module that passes each assignment on to its successors, so that `mock.patch` reaches their code.
+    """Stands in for a module that was split, forwarding assignments to its successors so that `mock.patch` works.
 
-    All successors get the name: in the old module, all their code looked it up in one place.
+    Every successor gets the assignment, because their code used to share one namespace.
     """
 
     def __setattr__(self, name: str, value: object) -> None:
@@ -29,11 +29,11 @@ class SplitModule(ModuleType):
             vars(successor).pop(name, None)
 
     def _successors(self, name: str) -> list[ModuleType]:
-        return [] if name.startswith("__") else [import_module(one) for one in MOVED[self.__name__]]
+        return [] if name.startswith("__") else [import_module(path) for path in MOVED[self.__name__]]
 
 
 class MovedModules:
-    """A finder and its loader."""
+    """Finds and loads modules by their old import paths."""
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         """See `importlib.abc.MetaPathFinder`."""
@@ -46,14 +46,14 @@ class MovedModules:
         """Let Python create an empty module."""
 
     def exec_module(self, module: ModuleType) -> None:
-        """Replace the module by its one successor, so that `mock.patch` reaches it. Or fill it from a tuple."""
+        """Alias the module to its successor so that `mock.patch` works, or copy the names from a tuple of them."""
         successors = MOVED[module.__name__]
         if isinstance(successors, str):
             sys.modules[module.__name__] = import_module(successors)
             return
         exported: list[str] = []
         for successor in map(import_module, reversed(successors)):
-            vars(module).update((name, one) for name, one in vars(successor).items() if not name.startswith("__"))
+            vars(module).update((name, value) for name, value in vars(successor).items() if not name.startswith("__"))
             exported += successor.__all__
         renamed = RENAMED.get(module.__name__, {})
         vars(module).update({old: vars(module)[new] for old, new in renamed.items()}, __all__=[*exported, *renamed])
@@ -62,7 +62,7 @@ class MovedModules:
 
 
 def moved_module(package: str, name: str) -> ModuleType:
-    """The last resort of a package's `__getattr__`. Its former modules were its attributes once they were loaded."""
+    """Resolve a moved submodule for a package's `__getattr__`, since old code may access it as an attribute."""
     if f"{package}.{name}" not in MOVED:
         raise AttributeError(f"module {package!r} has no attribute {name!r}")
     return import_module(f"{package}.{name}")

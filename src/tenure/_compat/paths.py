@@ -1,10 +1,10 @@
-"""Where the modules of earlier releases are now. `setup.py` reads this file too, so it imports nothing.
+"""Maps the modules of earlier releases to their current paths. `setup.py` reads this file, so it has no imports.
 
-One successor stands in for the old module. With a tuple, the old module is filled with the names of its successors: it
-was split, was a package, or has names in `RENAMED`.
+A string makes the old module an alias. A tuple fills the old module with the names from each listed module; use one if
+the module was split, was a package, or has entries in `RENAMED`.
 """
 
-# The recordings in `tests/surface` have names of these. A wheel gets a stub for each, so that type checkers find it.
+# Modules that appear in the recordings in `tests/surface`. Wheels include a stub for each, for type checkers.
 RECORDED: dict[str, str | tuple[str, ...]] = {
     "tenure.coordinator.keyvalue": (
         "tenure._api.keyvalue",
@@ -149,10 +149,10 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure.engine.wall_clock": "tenure.engine._runtime.wall_clock",
 }
 
-# These had one successor in a release, so `mock.patch` reached the running code through them. It still does.
+# These were plain aliases in an earlier release, so `mock.patch` must keep working through them.
 PATCHABLE = {"tenure.coordinator.keyvalue"}
 
-# The names that an old module exported, and what its successor calls them.
+# Maps each old module's exported names to their current names.
 RENAMED: dict[str, dict[str, str]] = {
     "tenure.adapters.dynamodb.upkeep": {"Upkeep": "Maintenance"},
     "tenure.coordinator.alarm": {"Alarm": "Watchers"},

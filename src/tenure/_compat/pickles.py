@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 def pickled_as_part_of(module: str) -> Callable[[T], T]:
-    """Make `pickle` name a class or function by `module`, which must export it."""
+    """Make `pickle` record a class or function as belonging to `module`, which must export it."""
 
     def rename(named: T) -> T:
         if isinstance(named, type):  # its annotations would otherwise be looked up in that module

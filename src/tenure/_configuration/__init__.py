@@ -1,1 +1,1 @@
-"""What `tenure.open` and the commands make of one value, of the settings file and of variables."""
+"""Parses the store location, settings file and environment variables for `tenure.open` and the commands."""

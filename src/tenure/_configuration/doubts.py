@@ -1,7 +1,7 @@
-"""Reports what is probably a mistake in a configuration that still works.
+"""Warns about likely mistakes in a configuration that still works.
 
-A report is a log record, unless the caller collects the reports, as Django's checks do. No report shows a value, since
-any value may be a secret.
+Warnings are logged unless the caller collects them, as the Django checks do. They never include values, since any value
+could be a secret.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ __all__ = ["check_text", "collected", "report"]
 logger = get_logger("tenure.engine")
 
 PLACEHOLDER = re.compile(
-    r"\$\{[^}]*\}|\$\([^)]*\)|\{\{.*\}\}"  # of shells, Kubernetes and templates
-    r"|(?<![^:=/@,\"'])(\$[A-Z_][A-Z0-9_]+|%[A-Z_]{3,}%|<[A-Za-z][\w -]+>)(?![^:/@,\"'])"  # only as a whole part
+    r"\$\{[^}]*\}|\$\([^)]*\)|\{\{.*\}\}"  # shell, Kubernetes and template syntax
+    r"|(?<![^:=/@,\"'])(\$[A-Z_][A-Z0-9_]+|%[A-Z_]{3,}%|<[A-Za-z][\w -]+>)(?![^:/@,\"'])"  # only between delimiters
     r"|^(\$[a-z_]+|(?i:(change|replace)[-_]?me))$"
 )
 COMMENT = re.compile(r"\s#")
@@ -42,7 +42,7 @@ def report(message: str, level: int = logging.WARNING) -> None:
 
 @contextlib.contextmanager
 def collected() -> Iterator[list[str]]:
-    """Yield the list that gets the reports of this block, in place of the log."""
+    """Collect the warnings from this block in a list instead of logging them."""
     messages: list[str] = []
     token = collector.set(messages)
     try:
@@ -52,13 +52,13 @@ def collected() -> Iterator[list[str]]:
 
 
 def check_text(name: str, value: object) -> None:
-    """Report a placeholder or a comment in a text, or in the texts of a table. The value stays as it is."""
+    """Warn if a string, or any string in a table, seems to contain a placeholder or a comment."""
     if isinstance(value, Mapping):
-        for key, one in value.items():
-            check_text(f"{name}.{key}", one)
+        for key, item in value.items():
+            check_text(f"{name}.{key}", item)
     elif isinstance(value, str):
         lines = value.splitlines()
-        if len(lines) > 1:  # a secret has the text of a file, which may have lines of comments
+        if len(lines) > 1:  # a secret can hold a whole file, including comment lines
             lines = [line for line in lines if not line.lstrip().startswith("#")]
         if any(PLACEHOLDER.search(line.strip()) for line in lines):
             report(f"{name} seems to have a placeholder, and is used as typed: write the value itself")

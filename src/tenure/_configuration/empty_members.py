@@ -1,11 +1,12 @@
-"""The guard that keeps commands from starting a member of a larger group without its data.
+"""Prevents commands from starting a member of a multi-member group without its data.
 
-A command often gets a server's variables, but not its volume. The leader would take its empty directory for a lost
-disk, replace the member, and then refuse the one that has the data.
+A command often gets a server's environment variables but not its volume. The leader would mistake the empty directory
+for a lost disk, replace the member, and then reject the real one.
 
-`tenure run-schedules` may be a founder, though. It starts its member if no other member reports a group. Those may
-only be down, so the start is *tentative*: a file marks the directory as still empty, and the member is closed if it
-meets an existing group. The mark goes once the group is founded, or once a server opens the directory.
+However, `tenure run-schedules` may be one of a new group's first members, so it starts its member if no peer reports an
+existing group. Since the peers might just be down, this start is *tentative*: a marker file says that the directory
+still counts as empty, and the member is closed if it finds an existing group. The marker is removed once the group is
+founded or a server opens the directory.
 """
 
 from __future__ import annotations
@@ -36,24 +37,24 @@ __all__ = ["START_HELP", "EmptyMember", "Guard", "empty_member", "group_member",
 S = TypeVar("S", bound="Store")
 
 START_HELP = "Start this machine's member from an empty directory although its group exists, as after a lost disk."
-SERVER_S = 60.0  # for a server that is started at the same time to open the directory
+SERVER_S = 60.0  # how long to wait for a concurrently starting server to open the directory
 POLL_S = 0.05
 TENTATIVE = "tentative"
-TOO_LATE = {"lost_disk", "copied", "outside", "removed"}  # the notices of an empty member that meets its group
+TOO_LATE = {"lost_disk", "copied", "outside", "removed"}  # notices that mean that the group already exists
 
 
 class EmptyMember(NamedTuple):
-    """This machine's member of a group of several, whose directory had no data."""
+    """The local member of a multi-member group, whose directory was found empty."""
 
     directory: str
     id: int
 
     def has_data(self) -> bool:
-        """Whether it has been started in its directory by now, and not only tentatively."""
+        """Whether the directory now holds the member's data. A tentative start does not count."""
         return holds_data(self.directory) and not Path(self.directory, TENTATIVE).exists()
 
     def await_server(self, echo: Callable[[str], object]) -> bool:
-        """Wait for a server to start the member. Returns whether one has."""
+        """Wait for a server to start the member. Returns False on timeout."""
         echo(f"Waiting up to {SERVER_S:.0f} s for the server to start its member in {self.directory}.")
         deadline = monotonic_s() + SERVER_S
         while not self.has_data() and monotonic_s() < deadline:
@@ -61,7 +62,7 @@ class EmptyMember(NamedTuple):
         return self.has_data()
 
     def refusal(self, remedy: str) -> InvalidArgument:
-        """The error of a command that does not start it. `remedy` says how to start it nevertheless."""
+        """Build the error for refusing to start the member. `remedy` explains how to start it anyway."""
         return refuse(
             "directory",
             f"{self.directory} has no data of member {self.id}, and a command does not start a member without its "
@@ -72,8 +73,8 @@ class EmptyMember(NamedTuple):
 
 
 def group_member(value: Value | None, options: Mapping[str, Any]) -> tuple[str, MemberArguments] | None:
-    """Return the directory and arguments of the member that `tenure.open` would start, if its group has several."""
-    with doubts.collected():  # `tenure.open` logs them
+    """Return the directory and arguments that `tenure.open` would use, or None unless the member has peers."""
+    with doubts.collected():  # discard the warnings, which `tenure.open` will log
         if not isinstance(location := location_of(value), Directory | SettingsFile):
             return None
         require_compiled_core()
@@ -84,16 +85,16 @@ def group_member(value: Value | None, options: Mapping[str, Any]) -> tuple[str, 
 
 
 def empty_member(directory: str, arguments: MemberArguments) -> EmptyMember | None:
-    """Return the member if its group has several, and it has no data."""
+    """Return an `EmptyMember` if the member has peers but no data, otherwise None."""
     member = EmptyMember(directory, arguments.member_id or 1)
     return member if len(arguments.members or ()) > 1 and not member.has_data() else None
 
 
 class Guard:
-    """Decides on each empty member that the modules of `tenure run-schedules` open.
+    """Decides whether a module imported by `tenure run-schedules` may start an empty member.
 
     Attributes:
-        refusal: why it has closed a store.
+        refusal: the reason why the guard closed a store, if it did.
     """
 
     remedy = "If the member has lost its disk, or is new, pass --start-member"
@@ -103,7 +104,7 @@ class Guard:
         self.refusal: InvalidArgument | None = None
 
     def start(self, member: EmptyMember, arguments: MemberArguments, start: Callable[[], S]) -> S:
-        """Return the result of `start`, once a server has started the member or if it may be a founder."""
+        """Call `start` and return its store, if a server has started the member or the group may be new."""
         from tenure.engine._probe import Probe
 
         with contextlib.ExitStack() as stack:
@@ -124,12 +125,12 @@ class Guard:
         mark = Path(member.directory, TENTATIVE)
         with probe, contextlib.suppress(Closed):
             while mark.exists():
-                sees_group = probe.sees_group()  # first: a founder has a term before its group exists
+                sees_group = probe.sees_group()  # check before the status: a founder has a term before its group exists
                 with contextlib.suppress(Timeout):  # another process is taking the member over
                     status = store.engine.status()
-                    is_replacing = status.member_id != member.id  # a quick leader leaves no notice to see
+                    is_replacing = status.member_id != member.id  # a fast replacement leaves no notice
                     is_late = is_replacing or (sees_group and not status.term)
-                    if is_late or TOO_LATE.intersection(one.code for one in status.notices):
+                    if is_late or TOO_LATE.intersection(notice.code for notice in status.notices):
                         self.refusal = member.refusal(self.remedy)
                         store.close(graceful=False)
                         return
@@ -138,7 +139,7 @@ class Guard:
                 time.sleep(POLL_S)
 
 
-guards: list[Guard] = []  # that of this process, if it is such a command
+guards: list[Guard] = []  # holds a guard only if this process runs a guarded command
 
 
 def start_guarded(directory: str, arguments: MemberArguments, start: Callable[[], S]) -> S:

@@ -1,4 +1,4 @@
-"""The setting `group` of members. Each group is a cluster of its own, which owns a share of the store's keys."""
+"""Handles the members' `group` setting. Each group is a separate cluster that owns a share of the store's keys."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ __all__ = ["Layout", "by_group", "layout_of", "refuse_groups"]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Layout:
-    """A store with several groups, as the settings of one of its members describe it.
+    """The layout of a multi-group store, according to one member's settings.
 
     Attributes:
         store: the name of the whole store.
         share: this member's group.
-        members: those of each group, by id.
+        members: each group's members, by id.
         cluster: the name of this member's cluster, or the UUID that `tenure recover` gave it.
     """
 
@@ -36,21 +36,21 @@ class Layout:
 
     @property
     def is_recovered(self) -> bool:
-        """Whether the cluster is named by a UUID, which does not say which group it is."""
+        """Whether the cluster has a UUID from `tenure recover` instead of a name that identifies its group."""
         return self.cluster != self.share.cluster_in(self.store)
 
 
 def by_group(members: Members) -> tuple[Members, ...]:
-    """Return the members of each group; nothing if no member has the setting. Raises `InvalidArgument`."""
-    if all(one.group is None for one in members.values()):
+    """Split the members by group, or return () if none sets `group`. Raises `InvalidArgument` for a bad layout."""
+    if all(member.group is None for member in members.values()):
         return ()
     owners: dict[tuple[str, int], int] = {}
-    for id, one in members.items():
-        if one.group is None or one.redis is None:
+    for id, member in members.items():
+        if member.group is None or member.redis is None:
             raise refuse(f"members.{id}", "if one member has `group`, every member needs `group` and `redis`")
-        if type(one.group) is not int:
-            raise refuse(f"members.{id}.group", f"{one.group!r} is not a number")
-        for name, text in (("peer", one.peer), ("redis", one.redis), ("dynamodb", one.dynamodb)):
+        if type(member.group) is not int:
+            raise refuse(f"members.{id}.group", f"{member.group!r} is not a number")
+        for name, text in (("peer", member.peer), ("redis", member.redis), ("dynamodb", member.dynamodb)):
             if text is None:
                 continue
             address = parse_dial_address(field := f"members.{id}.{name}", text)
@@ -58,20 +58,20 @@ def by_group(members: Members) -> tuple[Members, ...]:
                 raise refuse(field, "other groups must know the port, so it cannot be 0")
             if owners.setdefault(address, id) != id:
                 raise refuse(field, f"member {owners[address]} has the same address")
-    numbers = sorted({one.group or 0 for one in members.values()})
+    numbers = sorted({member.group or 0 for member in members.values()})
     if numbers != list(range(len(numbers))) or not 2 <= len(numbers) <= MAX_GROUPS:
         raise refuse(
             "group",
             f"expected 2 to {MAX_GROUPS} groups, numbered from 0, not {numbers}; for one, leave the setting out",
         )
-    groups = tuple({id: one for id, one in members.items() if one.group == number} for number in numbers)
-    if len({any(one.dynamodb for one in group.values()) for group in groups}) > 1:
+    groups = tuple({id: member for id, member in members.items() if member.group == number} for number in numbers)
+    if len({any(member.dynamodb for member in group.values()) for group in groups}) > 1:
         raise refuse("dynamodb", "tables are spread over all groups, so each group needs a member with this address")
     return groups
 
 
 def layout_of(members: Members, member_id: int, in_file: object, in_flag: str | None) -> Layout | None:
-    """Return the layout; None for a store with one group. The last two arguments are the names of the cluster."""
+    """Return the layout, or None for a single group. `in_file` and `in_flag` are the two sources of `cluster`."""
     if not (groups := by_group(members)):
         return None
     share = Share(members[member_id].group or 0, len(groups))
@@ -93,7 +93,7 @@ def is_uuid(text: str) -> bool:
 def refuse_groups(table: dict[str, Any]) -> None:
     """Raise `InvalidArgument` if settings for `tenure.open` describe several groups."""
     members = table.get("members")
-    if isinstance(members, dict) and any(isinstance(one, dict) and "group" in one for one in members.values()):
+    if isinstance(members, dict) and any(isinstance(member, dict) and "group" in member for member in members.values()):
         raise refuse(
             "group",
             "a member of one of several groups has only a part of the keys: run it with `tenure serve`, and open "

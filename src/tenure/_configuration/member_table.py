@@ -9,10 +9,10 @@ __all__ = ["MemberAddresses"]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class MemberAddresses:
-    """Where one member of the cluster is found, as "host:port"; only `peer` is needed.
+    """One member's addresses, each as "host:port". Only `peer` is required.
 
-    The fields that end in `listen` are the local listen addresses, if those differ from what others dial. `group`
-    is for a store with several groups (`groups.py`).
+    Fields that end in `listen` give the local bind address, if it differs from the one that others connect to. `group`
+    is only used in a multi-group store (see `groups.py`).
     """
 
     peer: str

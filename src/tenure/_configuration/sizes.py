@@ -1,4 +1,4 @@
-"""Sizes as people write them in settings files, flags and variables. The units are those of SI and Kubernetes."""
+"""Parses human-readable sizes in settings files, flags and variables, with SI and Kubernetes units."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ PREFIXES = "kmgt"
 
 
 def size_in_bytes(name: str, text: str) -> int:
-    """Interpret the setting `name`. "512MB" and "512M" count in thousands, "512MiB" and "512Mi" in 1024s."""
-    found = SIZE.fullmatch(text.strip())
-    if found is None or (not found[2] and "." in found[1]):
+    """Parse a size for the setting `name`. "MB" and "M" use powers of 1000, and "MiB" and "Mi" powers of 1024."""
+    match = SIZE.fullmatch(text.strip())
+    if match is None or (not match[2] and "." in match[1]):
         raise InvalidArgument(
             f"config: {name}: {text!r} is not a positive whole number, nor a size such as 512MB, 512MiB or 1.5GB",
             field=name,
         )
-    power = PREFIXES.index(found[2].lower()) + 1 if found[2] else 0
-    return int(Fraction(found[1]) * (1024 if found[3] else 1000) ** power)
+    power = PREFIXES.index(match[2].lower()) + 1 if match[2] else 0
+    return int(Fraction(match[1]) * (1024 if match[3] else 1000) ** power)

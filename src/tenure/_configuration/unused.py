@@ -1,4 +1,4 @@
-"""Says which `TENURE_` variables have no effect on the store that is being opened, and why."""
+"""Warns about `TENURE_` variables that have no effect on the store being opened."""
 
 from __future__ import annotations
 
@@ -31,28 +31,28 @@ OF_A_MEMBER = (*variables.MEMBER, *variables.SETTINGS)
 PASSWORDS = ("redis_password", "redis_password_file")
 TOKENS = ("admin_token", "admin_token_file")
 
-# The values that the variables had when a store took them. A program's further stores then cause no warning.
+# Variables and values that a store has already used, so that opening another store does not warn about them.
 used: set[tuple[str, str | None]] = set()
 
 
 def note_use(names: Iterable[str]) -> None:
-    """Remember that a store of this process has taken these variables."""
+    """Record that a store in this process has used these variables."""
     used.update((name, variable(name)) for name in names)
 
 
 def report_ignored(names: Iterable[str], why: str) -> None:
-    """Report those of the variables that are set."""
+    """Warn that these variables are ignored, if any of them are set."""
     if ignored := [full_name(name) for name in names if variable(name)]:
         report(f"{', '.join(ignored)} {'is' if len(ignored) == 1 else 'are'} ignored, since {why}")
 
 
 def not_used(names: Iterable[str]) -> list[str]:
-    """Return those of the variables that no store of this process has taken."""
+    """Return the variables among `names` that no store in this process has used."""
     return [name for name in names if (name, variable(name)) not in used]
 
 
 def report_for_other_store(directory: str) -> None:
-    """For a directory that `TENURE_URL` does not name."""
+    """Warn about ignored variables when opening a directory other than the one in `TENURE_URL`."""
     report_ignored(
         not_used(("url", *OF_A_MEMBER)),
         f"the program opens the directory {os.path.abspath(directory)}, which TENURE_URL does not name: "  # noqa: PTH100
@@ -61,7 +61,7 @@ def report_for_other_store(directory: str) -> None:
 
 
 def report_for_url(url: MembersUrl | MemoryUrl | PostgresqlUrl, given: MemberArguments) -> None:
-    """For a store whose members run elsewhere, or that has none."""
+    """Warn about ignored variables when opening a store that has no local member."""
     report_ignored(not_used(["url"]), "the program opens another URL")
     taken: tuple[str, ...] = ()
     if isinstance(url, MembersUrl):
@@ -79,12 +79,12 @@ def report_for_url(url: MembersUrl | MemoryUrl | PostgresqlUrl, given: MemberArg
 
 
 def report_for_member(found: MemberArguments, given: MemberArguments, overridden: Iterable[str]) -> None:
-    """For a member that takes the variables.
+    """Warn about ignored variables when opening a member that is configured from the environment.
 
     Args:
-        found: its arguments, without those of the program.
-        given: those of the program.
-        overridden: the settings that the program's `config` changes from their variables.
+        found: the arguments from the environment and the settings file.
+        given: the arguments that the program passed.
+        overridden: the settings that the program's `config` overrides.
     """
     differing = [
         field.name

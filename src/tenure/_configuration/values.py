@@ -1,8 +1,8 @@
-"""Decides what the one value of `tenure.open` names. This module loads no compiled code for a URL.
+"""Parses the first argument of `tenure.open` into a store location. Parsing a URL loads no compiled code.
 
-Earlier releases took any text for a directory. So a value that a program spells out stays a directory unless it is
-clearly something else, and a directory that holds a member always does. The value of `TENURE_URL` is checked harder:
-a mistake there must not quietly found an empty store.
+Earlier releases treated any string as a directory. A value passed by the program is therefore still a directory unless
+it is clearly something else, and always if that directory holds a member. `TENURE_URL` is checked more strictly,
+because a typo there must not silently create an empty store.
 """
 
 from __future__ import annotations
@@ -60,10 +60,10 @@ JOINED_URL = "is a URL, but the program has joined it to a folder: pass the valu
 
 @dataclasses.dataclass(frozen=True)
 class Directory:
-    """A member's directory. Variables describe only the member of `TENURE_URL`, since a program may open others.
+    """A member's directory. Environment variables only apply to the one in `TENURE_URL`, as a program may open others.
 
-    `is_respelled`: the program names the variable's directory by another text. Release 01a181e4 ignored the variables
-    then, so the directory may hold a store that was founded without them.
+    `is_respelled` is true if the program refers to that directory by a different path. Release 01a181e4 ignored the
+    variables in that case, so the directory may hold a store that was created without them.
     """
 
     name: str
@@ -72,23 +72,23 @@ class Directory:
 
 
 class AnchoredPath(str):
-    """A relative `TENURE_URL` that was joined to a project's folder. It is the variable's in any working directory."""
+    """A relative `TENURE_URL` joined to a project folder. Counts as `TENURE_URL` in any working directory."""
 
     __slots__ = ()
 
 
 @dataclasses.dataclass(frozen=True)
 class SettingsFile:
-    """The file that `tenure serve` reads."""
+    """A settings file in the format of `tenure serve`."""
 
     path: Path
 
 
 def location_of(value: Value | None) -> Location:
-    """Interpret a value; None: that of `TENURE_URL`. Nothing is created.
+    """Parse a store location, or `TENURE_URL` if `value` is None. Creates nothing.
 
     Raises:
-        InvalidArgument: the value is missing or mistyped. The message does not repeat it.
+        InvalidArgument: the value is missing or malformed. The message does not include the value.
         CredentialsError: the password file of a URL cannot be used.
     """
     in_variable = os.environ.get(URL_VARIABLE)
@@ -120,28 +120,28 @@ def location_of(value: Value | None) -> Location:
         raise refuse(URL_VARIABLE, JOINED_URL)
     if is_variable and not text:
         raise refuse(URL_VARIABLE, "is empty: set it to a directory or a URL")
-    for pattern, why in (*ALWAYS_WRONG, *(WRONG_IN_THE_VARIABLE if is_variable else ())):
+    for pattern, reason in (*ALWAYS_WRONG, *(WRONG_IN_THE_VARIABLE if is_variable else ())):
         if re.fullmatch(pattern, text, re.DOTALL) and not os.path.isdir(text):  # noqa: PTH112 - see `holds_data`
-            raise refuse(URL_VARIABLE if is_variable else "directory", why)
+            raise refuse(URL_VARIABLE if is_variable else "directory", reason)
     if text.lower().endswith(".toml") and not os.path.isdir(text):  # noqa: PTH112
         return SettingsFile(Path(os.path.expanduser(text)))  # noqa: PTH111 - `Path` raises for an unknown user
     return Directory(text if is_variable else given, is_variable or is_respelled, is_respelled)
 
 
 def anchors_variable(path: str | os.PathLike[str], folder: object) -> bool:
-    """Whether `path` is spelled differently from `TENURE_URL`, but leads where that leads from `folder`."""
+    """Whether `path` is a different spelling of the path that `TENURE_URL` gives relative to `folder`."""
     typed, given = os.environ.get(URL_VARIABLE, ""), os.fsdecode(path)
     if not unquoted(typed) or unquoted(given) == unquoted(typed) or not isinstance(folder, str | os.PathLike):
         return False
     spellings = (typed, unquoted(typed), os.path.expanduser(unquoted(typed)))  # noqa: PTH111 - as above
     try:
         return os.path.realpath(os.path.expanduser(given)) in {os.path.realpath(Path(folder, one)) for one in spellings}  # noqa: PTH111
-    except (OSError, ValueError):  # the working directory is gone, or the text is no path
+    except (OSError, ValueError):  # the working directory is gone, or the value is not a valid path
         return False
 
 
 def holds_data(name: str) -> bool:
-    """Whether a member has data in the directory of this name."""
+    """Whether the directory `name` contains a member's data."""
     if not os.path.isdir(name) or not has_compiled_core():  # noqa: PTH112 - `Path` raises for a name that is too long
         return False
     from tenure.engine._directory.names import holds_member

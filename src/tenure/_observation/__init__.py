@@ -1,1 +1,1 @@
-"""What a store shows of the service that uses it. It needs only a `Backend`, so it also works without compiled code."""
+"""Reports on the service that uses a store. Needs only a `Backend`, so it also works without compiled code."""

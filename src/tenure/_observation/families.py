@@ -13,7 +13,7 @@ PREFIX = "tenure_"
 
 
 class Sample(NamedTuple):
-    """One number. Those of a histogram add a `suffix` to its name."""
+    """One value of a metric. Histogram samples append `suffix` to the metric's name."""
 
     labels: Mapping[str, str]
     value: float
@@ -21,7 +21,7 @@ class Sample(NamedTuple):
 
 
 class Family(NamedTuple):
-    """`name` lacks the prefix. `kind` is "gauge", "counter" or "histogram"."""
+    """A metric and its samples. `name` excludes the prefix, and `kind` is "gauge", "counter" or "histogram"."""
 
     name: str
     kind: str
@@ -30,12 +30,12 @@ class Family(NamedTuple):
 
 
 def single(name: str, kind: str, meaning: str, value: float) -> Family:
-    """A metric without labels."""
+    """Build a metric without labels."""
     return Family(name, kind, meaning, [Sample({}, value)])
 
 
 def labelled(name: str, kind: str, meaning: str, label: str, values: Iterable[tuple[object, float | None]]) -> Family:
-    """A metric with one label. A value of None is left out."""
+    """Build a metric with one label, skipping values that are None."""
     samples = [Sample({label: str(key)}, value) for key, value in values if value is not None]
     return Family(name, kind, meaning, samples)
 

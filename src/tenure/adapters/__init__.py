@@ -1,1 +1,1 @@
-"""Servers that speak other systems' protocols over tenure's store, each a package that needs an extra of its own."""
+"""Servers that implement other systems' protocols on top of tenure's store. Each needs its own extra."""

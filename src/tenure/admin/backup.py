@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 logger = get_logger("tenure.admin")
 
 CONTENT_TYPE = "application/zip"
-STALL_S = 60.0  # for a client to accept the next part of the archive
+STALL_S = 60.0  # how long a client may take to accept the next chunk
 OLDER_MEMBER = "this member runs a release without backups: stop a member and copy its directory instead"
 
 
@@ -50,7 +50,7 @@ class ResponseBody(io.RawIOBase):
 def send_backup(
     handler: BaseHTTPRequestHandler, engine: object, request: Mapping[str, Any], allow: Callable[[float], None]
 ) -> None:
-    """Answer an authorized request. `allow` sets the seconds after which the server closes the connection."""
+    """Stream a backup to an authorized client. `allow(seconds)` resets the connection's time limit."""
     wire.fields(request, "timeout_s")
     if not isinstance(engine, NativeEngine):
         raise wire.HttpRefusal(f"{type(engine).__name__} cannot make backups", http_code="unsupported")
@@ -80,7 +80,7 @@ def save_backup(
     token: str | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> Manifest:
-    """Save a verified backup from the first of these admin addresses that delivers one."""
+    """Download and verify a backup, trying each admin address until one succeeds."""
     failures = []
     with new_file(path, replace=replace) as file:
         for address in addresses:

@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 __all__ = ["AdminClient", "ask_status", "split_address"]
 
 MAX_BYTES = 1 << 20
-SLACK_S = 2.0  # so that an answer sent just at the deadline still arrives
+SLACK_S = 2.0  # extra time for a reply that is sent right at the deadline
 PAUSE_S = 0.1
-LONGEST_S = 2e6  # a socket counts its timeout in 31 bits of milliseconds
+LONGEST_S = 2e6  # socket timeouts are limited to 2**31 milliseconds
 DEFECT = 500
 
 
@@ -36,8 +36,8 @@ def ask_status(
     Args:
         address: the endpoint, as "host:port".
         timeout: seconds to wait for the connection, and for each part of the answer.
-        tls: a context for HTTPS, as `client_tls` returns it; None: plain HTTP.
-        token: the admin token. With it, reported problems name their keys.
+        tls: an HTTPS context from `client_tls`, or None for plain HTTP.
+        token: the admin token. If given, reported problems include the names of their keys.
 
     Raises:
         ConnectionError: the connection failed.
@@ -74,9 +74,9 @@ def exchange(
     """Send one request, and return the HTTP status and the decoded JSON object. With `tls`, it uses HTTPS.
 
     Raises:
-        ConnectionError: the connection failed or broke before the request had left.
-        Timeout: no answer came in time, to a request that changes nothing.
-        OutcomeUnknown: no usable answer to a request that may have changed something.
+        ConnectionError: the connection failed before a change could be requested.
+        Timeout: the request timed out without changing anything.
+        OutcomeUnknown: the request may have changed something, but no usable reply arrived.
         ProtocolError: the server is not a tenure member.
     """
     connection = connection_to(address, timeout, tls)
@@ -121,17 +121,17 @@ def exchange(
 
 
 class AdminClient:
-    """A client of the members' admin endpoints, which follows a member's hint to the leader. One thread at a time."""
+    """A client for the members' admin endpoints that follows redirects to the leader. Not thread-safe."""
 
     def __init__(
         self, addresses: Sequence[str], *, token: str | None = None, tls: ssl.SSLContext | None = None
     ) -> None:
-        """Prepare the client. Nothing is sent yet.
+        """Create the client without connecting.
 
         Args:
             addresses: admin endpoints as "host:port", which are tried in order.
             token: the admin token.
-            tls: a context for HTTPS, as `client_tls` returns it; None: plain HTTP.
+            tls: an HTTPS context from `client_tls`, or None for plain HTTP.
 
         Raises:
             ValueError: an address is not valid.
@@ -152,14 +152,14 @@ class AdminClient:
         Raises:
             ConnectionError: none of the addresses can be reached.
             Timeout: no member answered in time.
-            TenureError: the error that the member has reported, or `ProtocolError` from any other server.
+            TenureError: the member reported an error. A server that is not a member causes `ProtocolError`.
         """
         return self._ask("GET", path, None, as_seconds("timeout", timeout))
 
     def post(
         self, path: str, request: Mapping[str, Any] | None = None, *, timeout: Duration = wire.DEFAULT_TIMEOUT_S
     ) -> dict[str, Any]:
-        """Request an operation, and return the decoded JSON. The request goes on to the leader if it needs one.
+        """Request an operation and return the decoded JSON. Follows a redirect to the leader if necessary.
 
         Temporary refusals are retried until `timeout`. A request that may have taken effect is never retried.
 
@@ -171,7 +171,7 @@ class AdminClient:
         Raises:
             ConnectionError: none of the addresses can be reached.
             OutcomeUnknown: the request was sent, but no answer came.
-            TenureError: the error that the member has reported, such as `Unauthorized`.
+            TenureError: the member reported an error, such as `Unauthorized`.
         """
         deadline = monotonic_s() + as_seconds("timeout", timeout)
         while True:
@@ -199,7 +199,7 @@ class AdminClient:
                 return checked_answer(address, status, answer)
             except NotLeader as error:
                 leader = error.details.get("admin")
-                # the new leader must not be the member that was asked first
+                # Use the suggested target, so that leadership does not go to the member that we contacted first.
                 if request is not None and "target" in error.details:
                     request = {**request, "target": error.details["target"]}
                 if not isinstance(leader, str):

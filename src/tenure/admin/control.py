@@ -1,7 +1,7 @@
-"""`MemberControl`: the operations that a running member offers to operators, one method for each.
+"""Implements the operations that operators can run on a member.
 
-Each method turns a checked request into a call of the engine, and the result into JSON. Errors pass through. Any thread
-may call the methods. Only a few operations run at a time, so that they never delay status and metrics.
+Each method validates a request, calls the engine and returns the result as JSON data. Errors propagate. All methods are
+thread-safe. Only a few operations run at a time, so that they never delay status and metrics.
 
 The group does not store admin addresses. `MemberControl` learns them from the settings, and from the requests that add
 members through it.
@@ -34,7 +34,7 @@ AT_A_TIME = 4
 
 
 class MemberControl:
-    """Carries out requests on one member."""
+    """Runs admin operations, such as membership changes and snapshots, on one member."""
 
     def __init__(
         self,
@@ -45,15 +45,15 @@ class MemberControl:
         cluster: Callable[[], Mapping[str, Any]] = dict,
         peers: Mapping[int, str] | None = None,
     ) -> None:
-        """Control `engine`.
+        """Set up the admin operations for `engine`.
 
         Args:
-            engine: the member. Unless it is a `Members`, its membership is read-only.
-            admins: admin addresses of members, by id, as far as the settings know them.
-            places: admin addresses by peer address, since a member that lost its disk returns at the same address under
-                a new id.
+            engine: the member's engine. The membership is read-only unless the engine implements `Members`.
+            admins: the configured admin addresses, by member id.
+            places: admin addresses by peer address. Used for a member that lost its disk and rejoined at the same
+                address under a new id.
             cluster: returns the invitation for a joining host: see `tenure.cli.join`.
-            peers: peer addresses by id, as the settings list them. They show which member has replaced which.
+            peers: the configured peer addresses, by member id. Used to tell which member replaced which.
         """
         self._engine = engine
         self._host = cast("NativeEngine", engine) if len(getattr(engine, "groups", ())) > 1 else None
@@ -86,7 +86,7 @@ class MemberControl:
     def change_members(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
         """Add, promote, demote, replace or remove members, and return the new membership as JSON data.
 
-        It raises the errors of `tenure.engine.Members`, and `Overloaded` while four operations are in progress.
+        Raises the same errors as `tenure.engine.Members`, or `Overloaded` if four operations are already running.
 
         Args:
             request: the decoded body of the HTTP request, with the changes.
@@ -98,18 +98,18 @@ class MemberControl:
             logger.info(
                 "%s asks for: %s",
                 who,
-                ", ".join(f"{one.change} {one.id}" for one in changes),
+                ", ".join(f"{item.change} {item.id}" for item in changes),
                 extra={"event": "change_asked", "member": self._engine.member_id, "who": who},
             )
-            made = change(engine, changes, timeout)
+            membership = change(engine, changes, timeout)
         with self._lock:
             self._admins |= admins
-        return self._membership_json(made)
+        return self._membership_json(membership)
 
     def transfer_leader(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
         """Transfer leadership in every group, and return the new leader as JSON data.
 
-        It raises the errors of `Engine.transfer_leadership`, and `Overloaded` while four operations are in progress.
+        Raises the same errors as `Engine.transfer_leadership`, or `Overloaded` if four operations are already running.
 
         Args:
             request: the decoded body of the HTTP request, with the optional fields `target`, `spread` and `timeout_s`.
@@ -119,7 +119,7 @@ class MemberControl:
         target, timeout, spread = wire.target_of(request), wire.timeout_of(request), request.get("spread", False)
         if not isinstance(spread, bool) or (spread and target is not None):
             raise InvalidArgument("spread: must be true or false, and true excludes a target", field="spread")
-        if self._host is None and spread:  # one leader is always spread evenly
+        if self._host is None and spread:  # a single group has nothing to spread
             if (leader := self._engine.leader) is None:
                 raise NotLeader("no leader is known")
             return {"leader": leader}
@@ -139,7 +139,7 @@ class MemberControl:
     def take_snapshot(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
         """Take a snapshot of this member's state in every group, and return the covered indexes as JSON data.
 
-        It raises the errors of `Members.take_snapshot`, and `Overloaded` while four operations are in progress.
+        Raises the same errors as `Members.take_snapshot`, or `Overloaded` if four operations are already running.
 
         Args:
             request: the decoded body of the HTTP request, with the optional field `timeout_s`.
@@ -156,31 +156,36 @@ class MemberControl:
 
     @property
     def admins(self) -> dict[int, str]:
-        """The admin addresses that are known, by member."""
+        """The known admin addresses, by member id."""
         with self._lock:
             known = dict(self._admins)
         with contextlib.suppress(TenureError):  # the engine was closed during the request
-            for one in self._engine.configuration().members if self._places else ():
-                if one.id not in known and one.address in self._places:
-                    known[one.id] = self._places[one.address]
+            for member in self._engine.configuration().members if self._places else ():
+                if member.id not in known and member.address in self._places:
+                    known[member.id] = self._places[member.address]
         return known
 
     def addresses(self) -> dict[str, dict[str, Any]]:
-        """Return the `members` field of a report: by id, each member's addresses and whether it votes.
+        """Return the `members` field of a report, which maps each id to the member's addresses and voter status.
 
-        A member that has replaced another also has `settings_id`, the id that the settings list at its address.
+        A member that replaced another also has `settings_id`, the id that is configured for its address.
         """
         admins, membership = self.admins, self._engine.configuration()
-        found: dict[str, dict[str, Any]] = {}
-        for one in membership.members:
-            found[str(one.id)] = {"peer": one.address, "redis": None, "admin": admins.get(one.id), "voter": one.voter}
-            listed = self._settings_ids.get(one.address or "")
-            if listed is not None and listed < one.id and membership.member(listed) is None:
-                found[str(one.id)]["settings_id"] = listed
-        return found
+        by_id: dict[str, dict[str, Any]] = {}
+        for member in membership.members:
+            by_id[str(member.id)] = {
+                "peer": member.address,
+                "redis": None,
+                "admin": admins.get(member.id),
+                "voter": member.voter,
+            }
+            settings_id = self._settings_ids.get(member.address or "")
+            if settings_id is not None and settings_id < member.id and membership.member(settings_id) is None:
+                by_id[str(member.id)]["settings_id"] = settings_id
+        return by_id
 
     def leader_hint(self, error: NotLeader) -> tuple[int | None, str | None]:
-        """Return the id and the admin address of the leader that `error` or the engine names; None where unknown."""
+        """Return the leader's id and admin address, according to `error` or the engine. Each is None if unknown."""
         leader = error.leader or self._engine.leader
         if leader is None or leader == self._engine.member_id:
             return None, None
@@ -197,7 +202,7 @@ class MemberControl:
 
     @contextlib.contextmanager
     def operation(self) -> Iterator[Members]:
-        """Provide the engine for one operation, within the limit on concurrent operations."""
+        """Reserve one of the limited operation slots, and yield the engine."""
         engine = self._engine
         if not isinstance(engine, Members):
             raise wire.HttpRefusal(f"{type(engine).__name__} cannot do that", http_code="unsupported")
@@ -213,25 +218,25 @@ def move_leaders(leaders: Leaders, target: int | None, *, spread: bool) -> dict[
         leaders.give_up()
     else:
         leaders.gather(target)
-    found = leaders.current()
-    return {"leader": found[0], "groups_led": {str(id): count for id, count in sorted(Counter(found).items())}}
+    current = leaders.current()
+    return {"leader": current[0], "groups_led": {str(id): count for id, count in sorted(Counter(current).items())}}
 
 
 def change(engine: Members, changes: list[MemberChange], timeout: float) -> Membership:
-    """Apply one change by its own engine call, or several as one joint change."""
+    """Apply a single change with the matching engine call, or several as one joint change."""
     if len(changes) > 1:
         return engine.change_members(changes, timeout=timeout)
-    one = changes[0]
-    match one.change:
+    single = changes[0]
+    match single.change:
         case Change.ADD_LEARNER:
-            return engine.add_learner(one.id, one.address or "", timeout=timeout)
+            return engine.add_learner(single.id, single.address or "", timeout=timeout)
         case Change.ADD_VOTER:
-            return engine.add_voter(one.id, one.address or "", timeout=timeout)
+            return engine.add_voter(single.id, single.address or "", timeout=timeout)
         case Change.PROMOTE:
-            return engine.promote(one.id, timeout=timeout)
+            return engine.promote(single.id, timeout=timeout)
         case Change.DEMOTE:
-            return engine.demote(one.id, timeout=timeout)
+            return engine.demote(single.id, timeout=timeout)
         case Change.REPLACE:
-            return engine.replace(one.id, timeout=timeout)
+            return engine.replace(single.id, timeout=timeout)
         case Change.REMOVE:
-            return engine.remove(one.id, timeout=timeout)
+            return engine.remove(single.id, timeout=timeout)

@@ -1,4 +1,4 @@
-"""How much space a member's files take, and how much is left on their file system."""
+"""Measures the size of a member's files and the free space on their file system."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ __all__: list[str] = []
 
 
 def disk_usage(directory: str) -> dict[str, int]:
-    """Sizes in bytes. Raises `OSError` if the directory cannot be read."""
+    """Return the disk usage in bytes. Raises `OSError` if the directory cannot be read."""
     usage = shutil.disk_usage(directory)
     return {
         "log_bytes": size_of(directory, "wal-*"),
@@ -21,7 +21,7 @@ def disk_usage(directory: str) -> dict[str, int]:
 
 
 def size_of(directory: str, pattern: str) -> int:
-    """The total size of the files that match."""
+    """Return the total size of the files that match `pattern`."""
     total = 0
     for file in Path(directory).glob(pattern):
         with contextlib.suppress(FileNotFoundError):  # the member has just deleted it

@@ -1,7 +1,7 @@
-"""The changes that the admin page makes: it switches a flag, edits a setting, asks for a run, and revokes a lock.
+"""The admin page's write actions: toggling a flag, editing a setting, requesting a run and revoking a lock.
 
-No change overwrites data that has changed since the page listed it. Each change is logged with the client's address,
-but without any value that may be a secret. Any thread may call these functions.
+An action never overwrites data that has changed since the page listed it. Each is logged with the client's address, but
+without values that could be secret. All functions are thread-safe.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ logger = get_logger("tenure.admin")
 
 
 def switch_flag(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
-    """Turn true into false or false into true, if the key still has the `expected` value. Its TTL stays."""
+    """Toggle a flag if it still has the `expected` value. Keeps the key's TTL."""
     wire.fields(request, "database", "key", "expected")
     database, expected = number_field(request, "database", OWN), text_field(request, "expected")
     key = hex_field(request, "key")
@@ -63,18 +63,18 @@ def switch_flag(groups: Groups, request: Mapping[str, Any], client: str) -> dict
 
 
 def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
-    """Store `value`, if the key still has the value with this `digest`. Its TTL stays. Null deletes the key."""
+    """Store `value` if the current value still matches `digest`. Keeps the key's TTL. A null value deletes the key."""
     wire.fields(request, "id", "digest", "value")
     key, deadline = hex_field(request, "id"), now_s() + ASKING_S
     value = None if request.get("value", 0) is None else text_field({"value": None, **request}, "value")
     groups.check_key(key)
     first, *others = groups.backends
-    backend = next((one for one in groups.backends if others and is_setting(inspect(one, deadline), key)), first)
+    backend = next((group for group in groups.backends if others and is_setting(inspect(group, deadline), key)), first)
     buffer = WriteBuffer(reads.newest_state(backend, ASKING_S))
     if not is_setting(inspection := inspect(backend, deadline), key):
         raise wire.HttpRefusal("no running process uses this setting.", http_code="not_found")
-    what = "delete" if value is None else "change"
-    logger.info("%s asks to %s the setting %r", client, what, key, extra={"event": "setting_asked", "who": client})
+    action = "delete" if value is None else "change"
+    logger.info("%s asks to %s the setting %r", client, action, key, extra={"event": "setting_asked", "who": client})
     stored = buffer.get(key)
     if digest_of(stored, is_secret=is_secret(inspection, key)) != request.get("digest"):
         is_done = False
@@ -90,7 +90,7 @@ def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dic
 
 
 def ask_for_run(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
-    """Request an extra run of a schedule, which one of the schedule's processes then makes."""
+    """Request an extra run of a schedule. One of the processes that run the schedule will start it."""
     wire.fields(request, "id")
     name = hex_field(request, "id")
     logger.info("%s asks for a run of the schedule %r", client, name, extra={"event": "run_asked", "who": client})
@@ -105,7 +105,7 @@ def revoke_lock(groups: Groups, request: Mapping[str, Any], client: str) -> dict
     name, token, deadline = hex_field(request, "id"), number_field(request, "token", MAX_TOKEN), now_s() + ASKING_S
     logger.info("%s asks to revoke token %d of %r", client, token, name, extra={"event": "revoke_asked", "who": client})
     for backend in groups.backends if is_listed(name) else ():
-        found = inspect(backend, deadline).locks((name, name + b"\0"), 1)
-        if any(held.token == token for _, held in found) and revoke(backend, name, token, left_of(deadline)):
+        locks = inspect(backend, deadline).locks((name, name + b"\0"), 1)
+        if any(held.token == token for _, held in locks) and revoke(backend, name, token, left_of(deadline)):
             return {}
     raise wire.HttpRefusal("that holder no longer has it, so nothing was revoked.", http_code="conflict")

@@ -1,4 +1,4 @@
-"""`GroupView`: one member gathers the reports of all members for its admin page.
+"""Collects the reports of all members for one member's admin page.
 
 Other members are asked for /status only while the page is open. At most one request to each member is in flight, and
 all viewers share its answer. A member that hangs delays the page by less than a second.
@@ -26,17 +26,17 @@ if TYPE_CHECKING:
 
 __all__: list[str] = []
 
-REUSE_S = 0.5  # an answer serves all viewers for this long
+REUSE_S = 0.5  # how long a report is cached for all viewers
 WAIT_S = 0.8
 TIMEOUT_S = 2.0
 STALE_S = 5.0
-SUCCESSIONS = ("leader_lost", "handed_over")  # the causes of lapses that a new leader records
+SUCCESSIONS = ("leader_lost", "handed_over")  # lapse causes that are recorded by the new leader
 WITH_NAMES = ("problems", "schedules")
 NO_ADDRESS = "Its admin address is not known here. Its own page has its numbers."
 
 
 class RemoteReport:
-    """The latest answer of another member's admin endpoint."""
+    """Fetches and caches another member's report."""
 
     def __init__(self, address: str, tls: Callable[[], ssl.SSLContext | None]) -> None:
         self._address = address
@@ -47,7 +47,7 @@ class RemoteReport:
         self._idle.set()
 
     def refresh(self) -> None:
-        """Request a new report in the background, unless a request is in flight or recent. One thread at a time."""
+        """Request a new report in the background, unless a request is in flight or recent. Not thread-safe."""
         if self._idle.is_set() and monotonic_s() - self._asked >= REUSE_S:
             idle = threading.Event()
             threading.Thread(target=self._ask, args=(idle,), name="tenure-admin-peer", daemon=True).start()
@@ -65,7 +65,7 @@ class RemoteReport:
             idle.set()
 
     def latest(self) -> dict[str, Any] | str:
-        """Return the report, or a text that says why there is none. The report is `overdue` if a newer one is late."""
+        """Return the latest report, or an error message. The report is marked `overdue` if its refresh is late."""
         on_time = self._idle.wait(max(0.0, self._asked + WAIT_S - monotonic_s()))
         if monotonic_s() - self._answered >= STALE_S:
             return f"{self._address} has not answered yet"
@@ -74,7 +74,7 @@ class RemoteReport:
 
 
 class GroupView:
-    """Gathers the reports of a group's members. Any thread may call it."""
+    """Collects the reports of a group's members. Thread-safe."""
 
     def __init__(self, report: MemberReport, control: MemberControl | None, *, https: bool) -> None:
         self._report = report
@@ -85,34 +85,38 @@ class GroupView:
         self._remotes: dict[str, RemoteReport] = {}
 
     def current(self, *, shows_names: bool = False) -> dict[str, Any]:
-        """Return the group's state for the page: its members, its problems as sentences, and its lapses.
+        """Return the group's members, problem descriptions and lease lapses for the page.
 
-        Each member has either a `report`, or the reason why the report is `missing`.
+        Each member has either a `report` field, or a `missing` field that explains why it has no report.
         """
         own = status_for(self._report, shows_names=shows_names)
         own_id = own["member_id"]
         members: dict[int, dict[str, Any]] = {own_id: {"id": own_id}}
         if self._control is not None:
             with contextlib.suppress(TenureError):  # a member that has stopped still reports on itself
-                members |= {one["id"]: one for one in self._control.members()["members"]}
+                members |= {member["id"]: member for member in self._control.members()["members"]}
         members[own_id]["report"] = own
-        others = [one for id, one in members.items() if id != own_id]
-        remotes = self._refresh({one["admin"] for one in others if one["admin"]})
+        others = [member for id, member in members.items() if id != own_id]
+        remotes = self._refresh({member["admin"] for member in others if member["admin"]})
         silent = []
-        for one in others:
-            answer = remotes[one["admin"]].latest() if one["admin"] else None
+        for member in others:
+            answer = remotes[member["admin"]].latest() if member["admin"] else None
             if answer is None:
-                one["missing"] = NO_ADDRESS
+                member["missing"] = NO_ADDRESS
             elif isinstance(answer, str):
-                one["missing"] = "Its admin endpoint does not answer."
-                silent.append(f"no report from member {one['id']}: {answer}")
-            elif (answer["member_id"], answer.get("cluster", own["cluster"])) != (one["id"], own["cluster"]):
-                one["missing"] = f"From here, its admin address {one['admin']} leads to another member."
+                member["missing"] = "Its admin endpoint does not answer."
+                silent.append(f"no report from member {member['id']}: {answer}")
+            elif (answer["member_id"], answer.get("cluster", own["cluster"])) != (member["id"], own["cluster"]):
+                member["missing"] = f"From here, its admin address {member['admin']} leads to another member."
             else:
                 # Over loopback, the other member includes names that this viewer may not be allowed to see.
-                one["report"] = {name: value for name, value in answer.items() if name not in WITH_NAMES}
-        reports = [one["report"] for one in members.values() if "report" in one]
-        stopped = [f"member {one['member_id']} has stopped: {one['failure']}" for one in reports if one.get("failure")]
+                member["report"] = {name: value for name, value in answer.items() if name not in WITH_NAMES}
+        reports = [member["report"] for member in members.values() if "report" in member]
+        stopped = [
+            f"member {member['member_id']} has stopped: {member['failure']}"
+            for member in reports
+            if member.get("failure")
+        ]
         notices = [f"reported by member {line}" for line in notice_lines(reports)]
         return {
             "member_id": own_id,
@@ -131,7 +135,9 @@ class GroupView:
 
     def _refresh(self, addresses: set[str]) -> dict[str, RemoteReport]:
         with self._lock:
-            self._remotes = {one: self._remotes.get(one) or RemoteReport(one, self._tls) for one in addresses}
+            self._remotes = {
+                address: self._remotes.get(address) or RemoteReport(address, self._tls) for address in addresses
+            }
             for remote in self._remotes.values():
                 remote.refresh()
             return self._remotes
@@ -147,15 +153,15 @@ class GroupView:
 
 
 def lapses_of_group(reports: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """The lapses that the members report, the newest first. `holder` had the lease; None if that is not known.
+    """Merge the members' lease lapses, newest first. `holder` is the member that had the lease, or None if unknown.
 
-    A change of leader may be reported twice. The former leader knows why its lease ended, and its successor knows when
-    the group had a lease again.
+    A leader change can be reported twice: the old leader knows why its lease ended, and the new one knows when the
+    group had a lease again.
     """
-    found = [one | {"holder": report["member_id"]} for report in reports for one in report.get("lapses", ())]
-    lapses = [one for one in found if one["cause"] not in SUCCESSIONS]
+    reported = [one | {"holder": report["member_id"]} for report in reports for one in report.get("lapses", ())]
+    lapses = [one for one in reported if one["cause"] not in SUCCESSIONS]
     last_of_term = {(one.get("group"), one["term"]): one for one in lapses if one["next_leader"] != one["holder"]}
-    for succession in (one for one in found if one["cause"] in SUCCESSIONS):
+    for succession in (one for one in reported if one["cause"] in SUCCESSIONS):
         if own := last_of_term.get((succession.get("group"), succession["term"])):
             own |= {name: succession[name] for name in ("ago_s", "duration_s", "next_leader")}
             own["quorum_reads"] += succession["quorum_reads"]

@@ -1,4 +1,4 @@
-"""Operations that cover every group of a host: moving leaders, and taking snapshots. Any thread may call them.
+"""Thread-safe operations on all groups of a host: moving leaders and taking snapshots.
 
 Only a group's leader can transfer its leadership, so a host moves only the groups that it leads. If more groups must
 move, the host raises `NotLeader` and names a host that leads some of them. The client repeats its request there.
@@ -24,11 +24,11 @@ __all__ = ["Leaders", "take_snapshots"]
 T = TypeVar("T")
 U = TypeVar("U")
 
-AT_A_TIME = 16  # groups; each mostly waits for the network or the disk
+AT_A_TIME = 16  # groups handled concurrently; each mostly waits for the network or the disk
 
 
 class Leaders:
-    """Moves the leaders of a host's groups, within one timeout. The errors are those of `transfer_leadership`."""
+    """Moves the leaders of a host's groups within one timeout. Raises the same errors as `transfer_leadership`."""
 
     def __init__(self, engine: NativeEngine, timeout_s: float) -> None:
         self._engine = engine
@@ -51,8 +51,8 @@ class Leaders:
     def give_up(self) -> None:
         """Hand over every group that this host leads.
 
-        If one other host leads all groups, the request is for that host, so raise `NotLeader`. The error names a third
-        host as `target` for the repeated request, because this host may be about to be paused.
+        If a single other host leads all groups, raise `NotLeader` to redirect the request there. The error suggests a
+        third host as `target`, because this host may be about to be paused.
         """
         leaders = Counter(self.current())
         if len(leaders) == 1 and self._own_id not in leaders:
@@ -63,7 +63,7 @@ class Leaders:
         self._move(dict.fromkeys(self._own_groups()))
 
     def spread(self) -> None:
-        """Move as few leaders as possible, until the reachable voters lead equally many groups, give or take one."""
+        """Balance leadership across the reachable voters to within one group, moving as few leaders as possible."""
         voters = self._reached_voters()
         leaders, targets = self.current(), {}
         counts = Counter(leaders)

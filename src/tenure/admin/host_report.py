@@ -1,7 +1,7 @@
-"""The extra report fields of a host with several groups, and the sums over its groups.
+"""Builds the per-group fields and the totals in the report of a multi-group host.
 
-A report's top-level term, leader, indexes and lease are those of the first group. The field `groups` has them for every
-group.
+A report's top-level term, leader, indexes and lease describe the first group. The `groups` field has these values for
+every group.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ def groups_json(groups: Sequence[GroupEngine]) -> dict[str, Any]:
     """Return the report fields that cover all groups. If any group has failed, the host's state is failed."""
     statuses = [group.status() for group in groups]
     counters = dict(statuses[0].counters)
-    counters |= {name: sum(one.counters[name] for one in statuses) for name in SUMMED & counters.keys()}
-    counters["awaited_holder"] = max(one.counters["awaited_holder"] for one in statuses)
-    found = {"groups": [group_json(one) for one in statuses], "counters": counters}
-    failed = next((one for one in statuses if one.state is State.FAILED), None)
-    return found if failed is None else found | {"state": str(failed.state), "failure": failed.failure}
+    counters |= {name: sum(status.counters[name] for status in statuses) for name in SUMMED & counters.keys()}
+    counters["awaited_holder"] = max(status.counters["awaited_holder"] for status in statuses)
+    fields = {"groups": [group_json(status) for status in statuses], "counters": counters}
+    failed = next((status for status in statuses if status.state is State.FAILED), None)
+    return fields if failed is None else fields | {"state": str(failed.state), "failure": failed.failure}
 
 
 def group_json(status: Status) -> dict[str, Any]:
@@ -42,7 +42,7 @@ def group_json(status: Status) -> dict[str, Any]:
 
 
 def leaderless_notices(groups: Sequence[GroupEngine]) -> tuple[Notice, ...]:
-    """A notice while some of several groups have no leader."""
+    """Return a notice if any group on a multi-group host has no leader."""
     numbers = [str(number) for number, group in enumerate(groups) if group.leader is None]
     if len(groups) < 2 or not numbers:
         return ()
@@ -55,7 +55,7 @@ def leaderless_notices(groups: Sequence[GroupEngine]) -> tuple[Notice, ...]:
 
 
 def history_of(groups: Sequence[GroupEngine]) -> dict[str, Any]:
-    """Like `GroupEngine.history`, for all groups. With several, each lapse names its `group`."""
+    """Merge `GroupEngine.history` across groups. If there are several, each lapse gets a `group` field."""
     histories = [group.history() for group in groups]
     if len(histories) == 1:
         return histories[0]
@@ -69,12 +69,12 @@ def history_of(groups: Sequence[GroupEngine]) -> dict[str, Any]:
 
 
 def summed(histograms: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    counts = column_sums(one["counts"] for one in histograms)
-    return {**histograms[0], "counts": counts, "sum_ns": sum(one["sum_ns"] for one in histograms)}
+    counts = column_sums(histogram["counts"] for histogram in histograms)
+    return {**histograms[0], "counts": counts, "sum_ns": sum(histogram["sum_ns"] for histogram in histograms)}
 
 
 def read_counts_of(groups: Sequence[GroupEngine]) -> dict[str, dict[str, int]]:
-    """The lease hits and misses of this process's Python code, and of DynamoDB clients."""
+    """Return the lease hits and misses for this process's Python code and for DynamoDB clients."""
     python = column_sums(group._core.fence.read_counts() for group in groups)
     dynamodb = column_sums((group._dynamodb_reads.hits, group._dynamodb_reads.misses) for group in groups)
     return {

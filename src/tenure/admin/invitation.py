@@ -1,4 +1,4 @@
-"""The invitation: the data, besides the membership, that a member gives a host that wants to join its cluster."""
+"""Builds the invitation: the data, other than the membership, that a new host needs to join the cluster."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ __all__ = ["NOT_SHARED", "SHARE_MARK", "invitation_of"]
 
 # Settings that concern only one machine, or that each operator must choose explicitly.
 NOT_SHARED = frozenset({"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", "secret", *CREDENTIAL_FILES})
-# A host of an earlier release refuses these settings, so an invitation omits them while they have these defaults.
+# Older releases reject these settings, so an invitation omits them if they have these default values.
 NEWER_DEFAULTS = (("eviction_policy", "noeviction"), ("evictable_databases", ()), ("apply_limit_s", 10.0))
 # Marks a group that holds only part of a store. An earlier release would mistake that group for a whole store, but it
 # refuses an invitation with this unknown setting.
@@ -27,7 +27,7 @@ SHARE_MARK = "group"
 
 
 def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Config) -> dict[str, Any]:
-    """The invitation of the member with this `directory`, as JSON.
+    """Build a member's invitation as JSON data.
 
     Args:
         cluster: the cluster's name, or its UUID.

@@ -1,7 +1,7 @@
-"""`Latencies`: the last few thousand durations of each kind of call, for current percentiles.
+"""Keeps the last few thousand durations of each kind of call, for computing current percentiles.
 
-One thread records each kind, and any thread may read. Recording stores one number into a ring and takes no lock; a
-summary made meanwhile may hold one sample more or less.
+Each kind has a single writer thread, and any thread may read. Recording writes to a ring buffer without locking, so a
+concurrent summary can be off by one sample.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ PROBE_BOUNDS_NS = [digit * 10**power for power in range(1, 6) for digit in (1, 2
 
 
 class Ring:
-    """The last durations of one kind of call, in nanoseconds."""
+    """A ring buffer of the latest durations of one kind of call, in nanoseconds."""
 
     def __init__(self, kept: int = KEPT) -> None:
         self._samples = array("q", bytes(8 * kept))
@@ -32,7 +32,7 @@ class Ring:
         self.count = 0
 
     def record(self, duration_ns: int) -> None:
-        """Remember one duration."""
+        """Record one duration."""
         self._samples[self.count % self._kept] = duration_ns
         self.count += 1
 
@@ -51,13 +51,13 @@ def at_rank(ordered: list[int], share: float) -> int:
 
 
 class Latencies:
-    """The latest 4096 durations of each kind of call. `latencies[kind].record(duration_ns)` adds one."""
+    """Keeps the latest 4096 durations of each kind of call. Add one with `latencies[kind].record(duration_ns)`."""
 
     def __init__(self, *kinds: str) -> None:
-        """Prepare to record durations.
+        """Create an empty buffer for each kind of call.
 
         Args:
-            *kinds: the names of the kinds of call.
+            *kinds: the names to record durations under, such as "write".
         """
         self._rings = {kind: Ring() for kind in kinds}
 
@@ -70,7 +70,7 @@ class Latencies:
 
 
 class LeaseReadProbe:
-    """Times test reads of the lease for a histogram. Timing a real read would cost more than the read itself."""
+    """Builds a latency histogram from synthetic lease reads. Timing real reads would cost more than they do."""
 
     def __init__(self, try_lease_read: Callable[[], int | None]) -> None:
         self._try_lease_read = try_lease_read
@@ -94,9 +94,9 @@ class LeaseReadProbe:
 
 
 def timer_cost_ns() -> int:
-    """The timer's own overhead, to subtract from a measurement made at the same time.
+    """Measure the timer's current overhead, to be subtracted from a measurement.
 
-    Do not keep the result: on a busy machine the timer can cost more than a whole lease read on a quiet one.
+    Do not cache the result: on a busy machine, the timer can cost more than a whole lease read does on an idle one.
     """
     read = time.perf_counter_ns
     costs = []

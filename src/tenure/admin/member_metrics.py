@@ -33,7 +33,7 @@ LEASE_READS = {
     ("dynamodb", "hits"): "consistent DynamoDB reads that a lease or a grant covered",
     ("dynamodb", "misses"): "consistent DynamoDB reads that waited for other members",
 }
-# What each counter counts, as Prometheus and the manual show it.
+# Help texts for Prometheus and the manual.
 GRANTS = {
     "grants_given": "on the leader: the number of followers that hold a grant; each write waits for them",
     "awaited_holder": "on the leader: the id of the follower that a stored write is waiting for now; 0 for none",
@@ -125,13 +125,13 @@ def state_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
     state = report["state"]
     yield single("up", "gauge", "1 while the member runs", state not in ("failed", "closed"))
     meaning = "1 for the current state of the member, 0 for the others"
-    yield labelled("state", "gauge", meaning, "state", ((one, one == state) for one in State))
+    yield labelled("state", "gauge", meaning, "state", ((candidate, candidate == state) for candidate in State))
     if "leader" in report:
         has_leader = all(group["leader"] for group in report.get("groups", [report]))
         yield single("has_leader", "gauge", "1 while the member knows a leader, in every group", has_leader)
     yield from (single(name, "gauge", meaning, report[name]) for name, meaning in LOG.items() if name in report)
     if "notices" in report:
-        notices = sorted({(one["code"], str(id)) for one in report["notices"] for id in one["members"]})
+        notices = sorted({(notice["code"], str(id)) for notice in report["notices"] for id in notice["members"]})
         samples = [Sample({"code": code, "member": id}, 1) for code, id in notices]
         yield Family("notice", "gauge", "1 for each problem that a member has; /status explains it", samples)
 
@@ -181,7 +181,7 @@ def read_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
 
 
 def histogram_samples(histogram: Mapping[str, Any]) -> Iterator[Sample]:
-    """A histogram as Prometheus wants it: cumulative buckets, the sum and the count."""
+    """Yield a histogram in Prometheus' format: cumulative buckets, the sum and the count."""
     bounds = [*(f"{bound / 1e9:g}" for bound in histogram["bounds_ns"]), "+Inf"]
     for bound, count in zip(bounds, accumulate(histogram["counts"]), strict=True):
         yield Sample({"le": bound}, count, "_bucket")
@@ -190,12 +190,12 @@ def histogram_samples(histogram: Mapping[str, Any]) -> Iterator[Sample]:
 
 
 def peer_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
-    if peers := [({"peer": str(one["id"]), "address": one["address"]}, one) for one in report.get("peers", ())]:
-        reached = [Sample(labels, one["connected"]) for labels, one in peers]
+    if peers := [({"peer": str(peer["id"]), "address": peer["address"]}, peer) for peer in report.get("peers", ())]:
+        reached = [Sample(labels, peer["connected"]) for labels, peer in peers]
         yield Family("peer_connected", "gauge", "1 while this member is connected to the peer", reached)
-        since = [Sample(labels, one["for_s"]) for labels, one in peers]
+        since = [Sample(labels, peer["for_s"]) for labels, peer in peers]
         yield Family("peer_state_seconds", "gauge", "how long the peer has been connected or disconnected", since)
-        peer_errors = [Sample(labels | {"trouble": one["trouble"]}, 1) for labels, one in peers if one["trouble"]]
+        peer_errors = [Sample(labels | {"trouble": peer["trouble"]}, 1) for labels, peer in peers if peer["trouble"]]
         yield Family("peer_trouble", "gauge", "1 for the reason why the peer cannot be reached", peer_errors)
 
 
@@ -224,13 +224,13 @@ def client_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
             ("commands_total", "counter", "Redis commands, by the thread that served them", "commands", 1),
             ("busy_seconds_total", "counter", "time that a thread for Redis clients was busy", "busy_ns", 1e9),
         ):
-            values = ((number, one[field] / unit) for number, one in threads)
+            values = ((number, thread[field] / unit) for number, thread in threads)
             yield labelled(f"redis_thread_{name}", kind, meaning, "thread", values)
     quantiles = [
-        Sample({"call": call, "quantile": share}, found[field] / 1e9)
-        for call, found in sorted(report.get("latencies", {}).items())
+        Sample({"call": call, "quantile": share}, summary[field] / 1e9)
+        for call, summary in sorted(report.get("latencies", {}).items())
         for share, field in (("0.5", "p50_ns"), ("0.99", "p99_ns"))
-        if field in found
+        if field in summary
     ]
     if quantiles:
         meaning = "latency of the most recent calls of the test load of --exercise"

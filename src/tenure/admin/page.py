@@ -1,7 +1,7 @@
-"""`Page`: the files of the admin page, the requests that it makes, and the access rules for stored data.
+"""Serves the admin page's files and requests, and controls access to stored data.
 
-The state of the group is as public as /status. Stored data needs the admin token. If the endpoint has no token, stored
-data is read-only and is shown only to this machine, never to another web site in its browser. See
+The group's state is public, like /status. Stored data requires the admin token. If the endpoint has no token, stored
+data is read-only and is shown only to local clients, never to another web site in a local browser. See
 docs/internals/design/0015-admin-page.md.
 """
 
@@ -48,11 +48,11 @@ CHANGES = {
 
 
 class Page:
-    """The page of one admin endpoint. Any thread may call it.
+    """Serves the admin page for one endpoint. Thread-safe.
 
     Attributes:
-        files: media type and text by path. They are read once, so an upgrade of the package does not change them under
-            a running member.
+        files: each file's media type and text, by path. Read once, so that upgrading the package does not affect a
+            running member.
     """
 
     def __init__(
@@ -82,7 +82,7 @@ class Page:
         self.files["/"] = self.files.pop("/page/index.html")
 
     def group(self, *, shows_names: bool) -> dict[str, Any]:
-        """The state of the group."""
+        """Return the group's state for the page."""
         return self._view(shows_names=shows_names) | {"needs_token": self._has_token}
 
     def check_source(self, headers: Message) -> None:
@@ -109,7 +109,7 @@ class Page:
         )
 
     def answer(self, path: str, request: Mapping[str, Any], client: str) -> dict[str, Any]:
-        """Answer a request for stored data, which has passed all checks."""
+        """Handle a request for stored data. The caller must already have checked access."""
         if path in LISTINGS:
             return LISTINGS[path](self._stores(), request)
         if path not in CHANGES:
@@ -126,7 +126,7 @@ class Page:
 
 
 def is_local_request(headers: Message, own_name: str | None) -> bool:
-    """Whether the request was addressed to loopback itself, by our own page or by a program that is not a browser.
+    """Whether the request went directly to loopback and came from our own page or a non-browser client.
 
     Besides loopback addresses and localhost, only `own_name` is accepted, because the operator has chosen it. Any other
     name may belong to an attacker that has pointed it at 127.0.0.1 (DNS rebinding).
@@ -142,7 +142,7 @@ def is_local_request(headers: Message, own_name: str | None) -> bool:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether `host` means this machine without any DNS lookup."""
+    """Whether `host` is "localhost" or a loopback address. Does not use DNS."""
     try:
         return host == "localhost" or ipaddress.ip_address(host).is_loopback
     except ValueError:

@@ -1,7 +1,7 @@
 """`MemberReport`: a member's status, as JSON and in Prometheus' text format.
 
-Building a report asks no other member. The JSON field names are part of the interface: new ones may be added, but
-existing ones never change.
+Building a report never contacts other members. The JSON field names are part of the interface: new ones may be added,
+but existing ones never change.
 """
 
 from __future__ import annotations
@@ -42,18 +42,18 @@ if TYPE_CHECKING:
 
 __all__ = ["MemberReport", "metrics_text"]
 
-FIRST_READ_S = 0.5  # half of the time that Kubernetes gives a probe
+FIRST_READ_S = 0.5  # half of Kubernetes' default probe timeout
 
 
 def awaits_first_read(engine: object) -> bool:
-    """Whether a member runs and knows a leader, but has not caught up since its start."""
+    """Whether a running member knows its leader but has not yet caught up after starting."""
     if not isinstance(engine, GroupEngine) or engine.state in (State.FAILED, State.CLOSED):
         return False
     return engine.leader is not None and engine._is_catching_up
 
 
 class MemberReport:
-    """Reports a member's identity and status. Any thread."""
+    """Reports a member's identity and status. Thread-safe."""
 
     def __init__(
         self,
@@ -62,12 +62,12 @@ class MemberReport:
         facts: Mapping[str, Any],
         extras: Callable[[], Mapping[str, Any]] = dict,
     ) -> None:
-        """Report on the engine of `coordinator`, with all groups of its host.
+        """Create a report for the engine behind `coordinator`, including all groups on its host.
 
         Args:
-            coordinator: the member.
+            coordinator: the member's coordinator.
             facts: constant fields (addresses, directory), merged into every report.
-            extras: changing fields that the engine does not know, merged as well.
+            extras: a function that returns additional fields, called for every report.
         """
         self.coordinator = coordinator
         self._facts = dict(facts)
@@ -104,7 +104,7 @@ class MemberReport:
         try:
             status = engine.status()
             lease_remaining_ns = self.coordinator.lease_remaining_ns
-            of_groups = groups_json(self._groups) if len(self._groups) > 1 else {}
+            group_fields = groups_json(self._groups) if len(self._groups) > 1 else {}
         except TenureError:  # the member was closed, perhaps just now
             return report | {"state": str(engine.state)}
         report |= {
@@ -123,7 +123,7 @@ class MemberReport:
             "notices": notices_json((*status.notices, *self._own_notices())),
             "counters": dict(status.counters),
             "memory": {"resident_bytes": resident_bytes(), "limit_bytes": limit_bytes()},
-            **of_groups,
+            **group_fields,
         }
         with contextlib.suppress(TenureError):  # the member was closed during the request
             report["peers"] = self.peers()
@@ -133,36 +133,39 @@ class MemberReport:
         return report
 
     def _measurements(self, engine: NativeEngine) -> dict[str, Any]:
-        found: dict[str, Any] = {"certificates": dict(engine.certificate_expiries)}
-        found["lease_reads"] = read_counts_of(engine.groups)
+        fields: dict[str, Any] = {"certificates": dict(engine.certificate_expiries)}
+        fields["lease_reads"] = read_counts_of(engine.groups)
         if (use := fullest(group.state_machine for group in engine.groups)) is not None:
-            found["store"] = {name: getattr(use, name) for name in STORE}
-            found["evicted_keys"] = evicted_keys(group.state_machine for group in engine.groups)
+            fields["store"] = {name: getattr(use, name) for name in STORE}
+            fields["evicted_keys"] = evicted_keys(group.state_machine for group in engine.groups)
         with contextlib.suppress(OSError):  # the report is needed most when the disk has failed
-            found["disk"] = disk_usage(engine.directory)
+            fields["disk"] = disk_usage(engine.directory)
         with contextlib.suppress(TenureError):  # the member was closed, or has no key-value store
             history = history_of(engine.groups)
-            found["lapses"] = [lapse_json(one, now_ns()) for one in history["lapses"]]
-            found["histograms"] = {"lease_read": self._probe.sample(), **history["histograms"]}
-            found |= summary_of(inspect_now(self.stores), shows_names=False)
-        return found
+            fields["lapses"] = [lapse_json(lapse, now_ns()) for lapse in history["lapses"]]
+            fields["histograms"] = {"lease_read": self._probe.sample(), **history["histograms"]}
+            fields |= summary_of(inspect_now(self.stores), shows_names=False)
+        return fields
 
     def peers(self) -> list[dict[str, Any]]:
-        """The state of the connection to each peer; empty if the engine does not report it."""
-        ask: Callable[[], Sequence[PeerInfo]] = getattr(self.coordinator.engine, "peers", tuple)
-        return [dataclasses.asdict(one) | {"for_s": round(one.for_s, 3)} for one in ask()]
+        """Return the state of each peer connection, or an empty list if the engine does not report it."""
+        list_peers: Callable[[], Sequence[PeerInfo]] = getattr(self.coordinator.engine, "peers", tuple)
+        return [dataclasses.asdict(peer) | {"for_s": round(peer.for_s, 3)} for peer in list_peers()]
 
     def unreachable(self) -> dict[str, str]:
-        """The address and the reason for each unreachable peer, by id."""
+        """Return the address and last error of each unreachable peer, by id."""
         try:
-            return {str(one["id"]): f"{one['address']}: {one['trouble']}" for one in self.peers() if one["trouble"]}
+            return {
+                str(peer["id"]): f"{peer['address']}: {peer['trouble']}" for peer in self.peers() if peer["trouble"]
+            }
         except TenureError:
             return {}
 
     def healthy(self) -> bool:
-        """Whether this member is `healthy` in every group, and its cluster was not replaced.
+        """Return whether this member is healthy in every group and its cluster has not been replaced by a recovery.
 
-        A member that knows its leader gets a moment for its first read, so a check right after the start passes.
+        If the member knows its leader but is still catching up, this waits briefly, so that a check right after startup
+        passes.
         """
         engines, until = self._groups or [self.coordinator.engine], monotonic_s() + FIRST_READ_S
         while any(map(awaits_first_read, engines)) and monotonic_s() < until:
@@ -174,7 +177,7 @@ class MemberReport:
         return self.coordinator.engine.state is State.LEADER
 
     def notices(self) -> list[dict[str, Any]]:
-        """This member's current notices; none once it is closed."""
+        """Return this member's current notices, or an empty list if it is closed."""
         try:
             return notices_json((*self.coordinator.engine.status().notices, *self._own_notices()))
         except TenureError:
@@ -202,11 +205,11 @@ def status_for(report: MemberReport, *, shows_names: bool) -> dict[str, Any]:
 
 def notices_json(notices: Iterable[Notice]) -> list[dict[str, Any]]:
     """Format notices for reports."""
-    return [{"code": one.code, "members": list(one.members), "message": one.message} for one in notices]
+    return [{"code": notice.code, "members": list(notice.members), "message": notice.message} for notice in notices]
 
 
 def lapse_json(lapse: Mapping[str, Any], clock_ns: int) -> dict[str, Any]:
-    """Format a lapse of the lease. It has ages, not clock readings, which mean nothing on another machine."""
+    """Format a lease lapse. Times are given as ages, because clock readings mean nothing on another machine."""
     return {
         "ago_s": (clock_ns - lapse["began_ns"]) / 1e9,
         "duration_s": ((lapse["ended_ns"] or clock_ns) - lapse["began_ns"]) / 1e9,

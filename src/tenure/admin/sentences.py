@@ -1,4 +1,4 @@
-"""The sentences in which `tenure status` and the admin page explain the members' reports."""
+"""Turns members' reports into readable messages for `tenure status` and the admin page."""
 
 from __future__ import annotations
 
@@ -53,9 +53,11 @@ MAX_JOB_LINES = 10
 
 def headline_of(report: dict[str, Any]) -> str | None:
     """Return a headline about failed jobs and invalid settings, or None if there are none."""
-    jobs = [one["name"] for one in report.get("schedules", ()) if one["is_failing"]]
+    jobs = [job["name"] for job in report.get("schedules", ()) if job["is_failing"]]
     count = report.get("problem_counts", {}).get("setting_invalid", 0)
-    settings = [one.get("subject") for one in report.get("problems", ()) if one["kind"] == "setting_invalid"]
+    settings = [
+        problem.get("subject") for problem in report.get("problems", ()) if problem["kind"] == "setting_invalid"
+    ]
     parts = []
     if jobs:
         parts.append(f"the job {jobs[0]} has failed" if len(jobs) == 1 else f"{len(jobs)} jobs have failed")
@@ -68,18 +70,18 @@ def headline_of(report: dict[str, Any]) -> str | None:
 
 
 def job_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
-    """A line for each schedule whose last run has failed or whose next one is late, from the newest report."""
-    having = [report for report in reports if "schedules" in report]
-    with_errors = [report for report in having if any("error" in one for one in report["schedules"])]
+    """Return a line for each failed or late schedule in the newest report."""
+    candidates = [report for report in reports if "schedules" in report]
+    with_errors = [report for report in candidates if any("error" in job for job in report["schedules"])]
     lines = []
-    for one in max(with_errors or having, key=applied_index, default={}).get("schedules", ()):
-        if one["is_failing"] and one["state"] == "running":
-            lines.append(f"job {one['name']}: its last run has failed, and another is under way")
-        elif one["is_failing"]:
-            reason = one.get("error") or "see its log, or give the admin token for the details"
-            lines.append(f"job {one['name']}: its last run has failed: {reason}")
-        if one["is_late"]:
-            lines.append(f"job {one['name']}: {LATE} tenure:schedule:{one['name']}")
+    for job in max(with_errors or candidates, key=applied_index, default={}).get("schedules", ()):
+        if job["is_failing"] and job["state"] == "running":
+            lines.append(f"job {job['name']}: its last run has failed, and another is under way")
+        elif job["is_failing"]:
+            reason = job.get("error") or "see its log, or give the admin token for the details"
+            lines.append(f"job {job['name']}: its last run has failed: {reason}")
+        if job["is_late"]:
+            lines.append(f"job {job['name']}: {LATE} tenure:schedule:{job['name']}")
     more = len(lines) - MAX_JOB_LINES
     return lines if more <= 0 else [*lines[:MAX_JOB_LINES], f"and {more} more about jobs: see `tenure schedules`"]
 
@@ -89,55 +91,61 @@ def applied_index(report: dict[str, Any]) -> int:
 
 
 def problem_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
-    """A line for each problem that running processes have posted, from the newest report that has them."""
-    having = [report for report in reports if "problems" in report]
-    with_names = [report for report in having if any("message" in one for one in report["problems"])]
-    newest = max(with_names or having, key=applied_index, default={})
+    """Return a line for each problem posted by a running process, from the newest report that lists problems."""
+    candidates = [report for report in reports if "problems" in report]
+    with_names = [report for report in candidates if any("message" in problem for problem in report["problems"])]
+    newest = max(with_names or candidates, key=applied_index, default={})
     lines = []
     for kind, count in newest.get("problem_counts", {}).items():
-        what, listed = PROBLEMS.get(kind, kind), [one for one in newest["problems"] if one["kind"] == kind]
-        for one in listed:
-            process = "a process" if one["pid"] is None else f"process {one['pid']} on {one['host']}"
-            message = one.get("message") or f"{what}; see its log, or give the admin token for the details"
+        summary, listed = (
+            PROBLEMS.get(kind, kind),
+            [problem for problem in newest["problems"] if problem["kind"] == kind],
+        )
+        for problem in listed:
+            process = "a process" if problem["pid"] is None else f"process {problem['pid']} on {problem['host']}"
+            message = problem.get("message") or f"{summary}; see its log, or give the admin token for the details"
             lines.append(f"{process}: {message}")
         if listed and count > len(listed):
-            lines.append(f"and {count - len(listed)} more times: {what}")
+            lines.append(f"and {count - len(listed)} more times: {summary}")
     return lines
 
 
 def notice_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     """Return one line for each distinct notice, prefixed with the ids of the members that report it."""
-    found: dict[str, list[int]] = {}
+    reporters: dict[str, list[int]] = {}
     for report in reports:
-        for one in report.get("notices", ()):
-            found.setdefault(one["message"], []).append(report["member_id"])
-    return [f"{', '.join(map(str, by))}: {message}" for message, by in found.items()]
+        for notice in report.get("notices", ()):
+            reporters.setdefault(notice["message"], []).append(report["member_id"])
+    return [f"{', '.join(map(str, ids))}: {message}" for message, ids in reporters.items()]
 
 
 def newest_members(reports: Iterable[dict[str, Any]]) -> dict[str, set[int]]:
-    """Return the ids of one group's members, as the host that has applied most knows them.
+    """Return a group's member ids according to the host with the highest applied index.
 
-    The ids are listed by the cluster's name, since a command may have been given hosts of several clusters.
+    The result is keyed by cluster name, because a command may be given hosts from several clusters.
     """
-    having = sorted((report for report in reports if report.get("members")), key=applied_index)
-    return {report.get("cluster", ""): set(map(int, report["members"])) for report in having}
+    candidates = sorted((report for report in reports if report.get("members")), key=applied_index)
+    return {report.get("cluster", ""): set(map(int, report["members"])) for report in candidates}
 
 
 def is_outside(report: dict[str, Any], members: dict[str, set[int]]) -> bool:
-    """Whether a host that answers is known not to be among the `newest_members`."""
+    """Whether a responding host is known to be absent from `members`, the result of `newest_members`."""
     ids = members.get(report.get("cluster", ""))
     return ids is not None and "error" not in report and report["member_id"] not in ids
 
 
 def outside_lines(reports: Collection[dict[str, Any]]) -> list[str]:
-    """A line for each host that runs outside its group, unless a notice says so. The table calls it a follower."""
+    """Return a line for each running host that is not in its group, unless a notice already covers it.
+
+    The status table shows such a host as a follower.
+    """
     members, noticed = newest_members(reports), set()
     for report in reports:
-        for one in report.get("notices", ()):
-            if one["code"] in ("outside", "removed") or "does not belong to its group" in one["message"]:
+        for notice in report.get("notices", ()):
+            if notice["code"] in ("outside", "removed") or "does not belong to its group" in notice["message"]:
                 noticed.add(report["member_id"])
-            elif "does not belong to the group" in one["message"]:
-                noticed.update(one["members"])
+            elif "does not belong to the group" in notice["message"]:
+                noticed.update(notice["members"])
     return [
         f"member {report['member_id']} is outside the group, so it follows no leader and does not vote: add it with "
         "`tenure members add`, or stop it if it was removed"
@@ -147,7 +155,7 @@ def outside_lines(reports: Collection[dict[str, Any]]) -> list[str]:
 
 
 def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
-    """A line for each peer that a member cannot reach, with the remedy."""
+    """Return a line, with a suggested fix, for each peer that a member cannot reach."""
     return [
         f"member {report['member_id']} cannot reach member {peer['id']} at {peer['address']} "
         f"(for {peer['for_s']:.0f} s): {PEER_ERRORS.get(peer['trouble'], peer['trouble'])}"
@@ -161,11 +169,11 @@ def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
 def settings_ids(reports: Iterable[dict[str, Any]]) -> dict[int, int]:
     """Map the id of each member that has replaced another to the id that it still has in the settings."""
     members = (item for report in reports for item in report.get("members", {}).items())
-    return dict(sorted((int(id), one["settings_id"]) for id, one in members if "settings_id" in one))
+    return dict(sorted((int(id), member["settings_id"]) for id, member in members if "settings_id" in member))
 
 
 def replacement_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
-    """A line for each member of one cluster whose id is not the one in the settings."""
+    """Return a line for each member of a cluster whose id differs from its configured id."""
     return [
         f"member {id} is {former} in the settings: it has replaced member {former}. Start it as {former}, and call it "
         f"{id} in `tenure members` and `transfer-leader`"
@@ -174,9 +182,9 @@ def replacement_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
 
 
 def version_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
-    """Which members run which version, if they differ."""
+    """List the members that run each version, unless all run the same one."""
     found: dict[str, list[int]] = {}
     for report in reports:
         if "version" in report:
             found.setdefault(report["version"], []).append(report["member_id"])
-    return [f"{', '.join(map(str, by))}: version {version}" for version, by in found.items() if len(found) > 1]
+    return [f"{', '.join(map(str, ids))}: version {version}" for version, ids in found.items() if len(found) > 1]

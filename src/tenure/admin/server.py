@@ -1,4 +1,4 @@
-"""`AdminServer`: GET /status, /metrics and /health over HTTP, and, under /v1/, the operations on a member.
+"""The admin HTTP server: GET /status, /metrics and /health, and member operations under /v1/.
 
 The server runs in Python threads of the member's process. It uses only a report and a `MemberControl`, so it can be
 slow without affecting the group. It serves a bounded number of requests at a time, each within a bounded time; others
@@ -49,7 +49,7 @@ __all__ = ["AdminServer", "check_token"]
 logger = get_logger("tenure.admin")
 
 AT_A_TIME = 8
-REQUEST_S = 5.0  # to send a request, and to read the response
+REQUEST_S = 5.0  # time limit for a client to send its request and read the response
 POLL_S = 0.2
 MIN_TOKEN_CHARACTERS = 16
 LOCALHOST = "127.0.0.1"
@@ -63,7 +63,7 @@ def check_token(token: str) -> str:
     """Validate an admin token and return it.
 
     Raises:
-        InvalidArgument: it is too short, or not valid in an HTTP header.
+        InvalidArgument: the token is too short, or is not valid in an HTTP header.
     """
     if len(token) < MIN_TOKEN_CHARACTERS or not token.isascii() or not token.isprintable() or " " in token:
         raise InvalidArgument(
@@ -74,7 +74,7 @@ def check_token(token: str) -> str:
 
 
 class AdminServer:
-    """The endpoint of one member or store, listening from its construction until `close`."""
+    """The admin HTTP server for a member or store. Starts listening immediately, and runs until `close` is called."""
 
     def __init__(
         self,
@@ -88,21 +88,21 @@ class AdminServer:
         insecure: bool = False,
         name: str | None = None,
     ) -> None:
-        """Listen on `host` (numeric, or "localhost") and `port` (0: any).
+        """Start the server in a background thread.
 
         Args:
-            report: the source of the answers to GET requests.
-            host: the address to listen on.
-            port: the port to listen on.
-            control: carries out the operations under /v1/; without it there is no /v1/.
-            token: the bearer token for /v1/, and for keys and locks on the page; None: there is none.
-            certificate: the server's certificate; with it the endpoint uses HTTPS, without it HTTP.
-            insecure: listen on an address other than loopback although certificate or token are missing.
+            report: supplies the status, metrics and health responses.
+            host: the IP address to listen on, or "localhost".
+            port: the port to listen on, or 0 to pick a free port.
+            control: runs the operations under /v1/. If None, those routes are disabled.
+            token: the bearer token required for /v1/ and for keys and locks on the page, if any.
+            certificate: the certificate for HTTPS, or None for plain HTTP.
+            insecure: allow a non-loopback address even without a certificate or token.
             name: the host name that `host` was looked up from. Requests may use it in place of "localhost".
 
         Raises:
-            InvalidArgument: the address is not loopback, certificate or token are missing, and `insecure` is not set;
-                or the token is too short.
+            InvalidArgument: the token is too short, or a non-loopback address lacks a certificate or token and
+                `insecure` is not set.
             AddressUnavailable: the address cannot be listened on.
         """
         host = LOCALHOST if host == "localhost" else host
@@ -133,7 +133,7 @@ class AdminServer:
         if not self._process.here[0]:
             return
         self._server.closing = True
-        hang_up(self._server.socket)  # wakes the thread that accepts
+        hang_up(self._server.socket)  # wakes the accept loop
         self._server.shutdown()
         self._server.server_close()
         self._thread.join(1.0)
@@ -146,7 +146,7 @@ class AdminServer:
 
 
 class BoundedServer(ThreadingHTTPServer):
-    """The standard library's server, with a limit to the threads it starts."""
+    """A `ThreadingHTTPServer` with a limit on the number of request threads."""
 
     daemon_threads = True
     block_on_close = False
@@ -190,7 +190,7 @@ class BoundedServer(ThreadingHTTPServer):
             time.sleep(0.001)
 
     def get_request(self) -> Any:
-        """Like the base method, with a pause after an error: without descriptors, the listener stays readable."""
+        """Accept a connection. Sleeps after an error, or the loop would spin when file descriptors run out."""
         try:
             return super().get_request()
         except OSError:
@@ -244,7 +244,7 @@ class BoundedServer(ThreadingHTTPServer):
         self._silent.pop(request, None)
 
     def free_slot(self) -> None:
-        """Close the connection that has been silent longest, to free its slot."""
+        """Close the oldest idle connection to free its slot."""
         oldest = next(iter(dict(self._silent)), None)
         if oldest is not None:
             self.heard(oldest)
@@ -267,14 +267,14 @@ class BoundedServer(ThreadingHTTPServer):
 
 
 def hang_up(request: socket.socket) -> None:
-    """End a connection that takes too long."""
+    """Shut down a socket, waking any thread that is blocked on it."""
     with contextlib.suppress(OSError):
         # Bypass the TLS socket's own `shutdown`, after which the connection would continue unencrypted.
         socket.socket.shutdown(request, socket.SHUT_RDWR)
 
 
 def speaks_tls(request: ssl.SSLSocket) -> bool:
-    """Whether TLS is established. A client that speaks plain HTTP gets a plaintext refusal."""
+    """Perform the TLS handshake and return whether it succeeded. A plain HTTP client gets a plaintext error."""
     plain = socket.socket(fileno=os.dup(request.fileno()))
     with plain, contextlib.suppress(OSError):
         plain.settimeout(REQUEST_S)
@@ -290,7 +290,7 @@ def speaks_tls(request: ssl.SSLSocket) -> bool:
 
 
 class AdminHandler(BaseHTTPRequestHandler):
-    """One request."""
+    """Handles one HTTP request."""
 
     server: BoundedServer
     timeout = REQUEST_S
@@ -370,24 +370,24 @@ class AdminHandler(BaseHTTPRequestHandler):
         control = self.server.control
         if control is None:
             raise wire.HttpRefusal("this endpoint is read-only", http_code="not_found")
-        asked: dict[str, Callable[[], Mapping[str, Any]]] = {
+        get_routes: dict[str, Callable[[], Mapping[str, Any]]] = {
             "/v1/members": control.members,
             "/v1/cluster": control.cluster,
         }
-        ordered: dict[str, Callable[[Mapping[str, Any], str], Mapping[str, Any] | None]] = {
+        post_routes: dict[str, Callable[[Mapping[str, Any], str], Mapping[str, Any] | None]] = {
             "/v1/members": control.change_members,
             "/v1/transfer-leader": control.transfer_leader,
             "/v1/snapshot": control.take_snapshot,
             "/v1/backup": lambda request, _: self._send_backup(control, request),
         }
-        if method == "GET" and path in asked:
-            return asked[path]()
-        if method == "POST" and path in ordered:
+        if method == "GET" and path in get_routes:
+            return get_routes[path]()
+        if method == "POST" and path in post_routes:
             self._check_media_type()
             request = wire.parse_body(body)
             self.server.allow(self.connection, wire.timeout_of(request) + REQUEST_S)
-            return ordered[path](request, self.client_address[0])
-        known = path in asked or path in ordered
+            return post_routes[path](request, self.client_address[0])
+        known = path in get_routes or path in post_routes
         raise wire.HttpRefusal(
             f"{method} is not allowed for {path}" if known else f"there is no {path}",
             http_code="method_not_allowed" if known else "not_found",
@@ -402,7 +402,7 @@ class AdminHandler(BaseHTTPRequestHandler):
             self._answer_json(200, answer)
 
     def _send_backup(self, control: MemberControl, request: Mapping[str, Any]) -> None:
-        from tenure.admin.backup import send_backup  # needs compiled modules, which clients of this package do not
+        from tenure.admin.backup import send_backup  # imported late so that clients need no compiled modules
 
         with control.operation() as engine:
             send_backup(self, engine, request, lambda seconds: self.server.allow(self.connection, seconds))
@@ -420,7 +420,7 @@ class AdminHandler(BaseHTTPRequestHandler):
         return body
 
     def _may_see_data(self) -> bool:
-        """Whether this request would be shown keys and locks."""
+        """Whether this request is allowed to see keys and locks."""
         try:
             self.server.page.check_source(self.headers)
             self._check_token()
@@ -438,11 +438,11 @@ class AdminHandler(BaseHTTPRequestHandler):
             raise wire.HttpRefusal("wants Content-Type: application/json", http_code="unsupported_media_type")
 
     def _check_token(self) -> None:
-        wanted = self.server.token
-        if wanted is None:
+        expected = self.server.token
+        if expected is None:
             return
-        scheme, _, shown = self.headers.get("Authorization", "").partition(" ")
-        if scheme.lower() != "bearer" or not hmac.compare_digest(shown.strip().encode(errors="replace"), wanted):
+        scheme, _, presented = self.headers.get("Authorization", "").partition(" ")
+        if scheme.lower() != "bearer" or not hmac.compare_digest(presented.strip().encode(errors="replace"), expected):
             raise Unauthorized("a bearer token is needed: Authorization: Bearer ...")
 
     def _answer_error(self, error: TenureError) -> None:

@@ -25,7 +25,7 @@ def store_view(report: StoreReport, *, shows_names: bool) -> dict[str, Any]:
 
 
 def store_metrics_text(report: StoreReport) -> str:
-    """The answer to /metrics."""
+    """Return the response body for /metrics."""
     status = report.status()
     return text_of(
         [up_metric(report.store), *store_metrics(status), *service_metrics(status), *process_metrics(report.store)]

@@ -18,17 +18,17 @@ __all__ = ["ServerCertificate", "client_tls"]
 
 
 class ServerCertificate:
-    """A certificate and its key, read again when their files change. Any thread."""
+    """A certificate and its key, reloaded when their files change. Thread-safe."""
 
     def __init__(self, certificate: str, key: str) -> None:
-        """Read both files.
+        """Load the certificate and its key.
 
         Args:
             certificate: the path of the certificate chain, in PEM format.
             key: the path of its private key, in PEM format and without a password.
 
         Raises:
-            CredentialsError: they cannot be used.
+            CredentialsError: a file is unreadable or invalid.
         """
         self._files = (certificate, key)
         self._lock = threading.Lock()
@@ -37,7 +37,7 @@ class ServerCertificate:
 
     def _file_stamps(self) -> list[tuple[int, int]]:
         try:
-            return [(found.st_mtime_ns, found.st_ino) for found in map(os.stat, self._files)]
+            return [(stat.st_mtime_ns, stat.st_ino) for stat in map(os.stat, self._files)]
         except OSError:  # one of the files is being replaced
             return []
 
@@ -48,7 +48,7 @@ class ServerCertificate:
         return context
 
     def context(self) -> ssl.SSLContext:
-        """Return the context for the next connection. Unusable new files do not replace working ones."""
+        """Return the TLS context for the next connection. If changed files are invalid, the previous one is kept."""
         with self._lock:
             stamps = self._file_stamps()
             if stamps != self._stamps:
@@ -60,7 +60,7 @@ class ServerCertificate:
             return self._context
 
     def lasting_context(self) -> ssl.SSLContext:
-        """Return a context for a server that takes one only once. Each new connection switches to `context()`."""
+        """Return a long-lived TLS context that picks up a renewed certificate for each new connection."""
 
         def renew(connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
             connection.context = self.context()
@@ -71,7 +71,7 @@ class ServerCertificate:
 
 
 def certificate_of(config: Config) -> ServerCertificate | None:
-    """The certificate that the settings name; None: the member speaks plain HTTP."""
+    """Load the configured certificate. Returns None if the member uses plain HTTP."""
     if config.certificate_file is None or config.key_file is None:
         return None
     return ServerCertificate(config.certificate_file, config.key_file)

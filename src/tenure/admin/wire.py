@@ -1,4 +1,4 @@
-"""The admin endpoint's messages: request validation, answers, and errors by their codes.
+"""The admin endpoint's wire format: request validation, responses and error codes.
 
 Everything here is a pure function. A request is a JSON object without unknown fields. An invalid request raises an
 error that names the wrong field. An error is sent as
@@ -91,7 +91,7 @@ def code_of(error: TenureError) -> str:
 
 
 def http_status(error: TenureError) -> int:
-    """The status code of an answer that carries this error."""
+    """Return the HTTP status for an error."""
     return STATUSES.get(code_of(error), 500 if isinstance(error, errors.StorageError) else 503)
 
 
@@ -115,29 +115,29 @@ def is_plain(value: object) -> bool:
 
 
 def error_code(body: Mapping[str, Any]) -> str | None:
-    """The code of the error that an answer carries; None when it carries none."""
-    found = body.get("error")
-    code = found.get("code") if isinstance(found, dict) else None
+    """Return the error code in a response, or None if there is none."""
+    error = body.get("error")
+    code = error.get("code") if isinstance(error, dict) else None
     return code if isinstance(code, str) else None
 
 
 def error_from_json(body: Any) -> TenureError | None:
-    """The error that an answer carries; None when it carries none."""
-    found = body.get("error") if isinstance(body, dict) else None
-    if not isinstance(found, dict) or not isinstance(found.get("code"), str):
+    """Rebuild the exception that a response describes, or return None if there is none."""
+    payload = body.get("error") if isinstance(body, dict) else None
+    if not isinstance(payload, dict) or not isinstance(payload.get("code"), str):
         return None
-    code, message = found["code"], str(found.get("message", found["code"]))
-    details = found.get("details")
+    code, message = payload["code"], str(payload.get("message", payload["code"]))
+    details = payload.get("details")
     known: dict[str, Any] = dict(details) if isinstance(details, dict) else {}
     kind = ERRORS.get(code)
     if kind is None:
         return HttpRefusal(message, http_code=code)
-    wanted = inspect.signature(kind).parameters
-    if any(one.kind is inspect.Parameter.VAR_KEYWORD for one in wanted.values()):
+    parameters = inspect.signature(kind).parameters
+    if any(parameter.kind is inspect.Parameter.VAR_KEYWORD for parameter in parameters.values()):
         return kind(message, **known)
-    taken = {name: known[name] for name in wanted if name in known}
+    arguments = {name: known[name] for name in parameters if name in known}
     try:
-        error = kind(message, **taken)
+        error = kind(message, **arguments)
     except TypeError:  # a detail that the class requires is missing
         return Refused(message, code=code)
     error.details |= known
@@ -148,16 +148,16 @@ def error_from_json(body: Any) -> TenureError | None:
 
 
 def parse_body(body: bytes) -> dict[str, Any]:
-    """The JSON object that a request carries; an empty body stands for an empty object."""
+    """Parse a request body as a JSON object. An empty body counts as an empty object."""
     if len(body) > MAX_BODY_BYTES:
         raise TooLarge("the body is too large", size_bytes=len(body), limit_bytes=MAX_BODY_BYTES)
     try:
-        found = json.loads(body) if body else {}
+        request = json.loads(body) if body else {}
     except (ValueError, RecursionError) as error:
         raise InvalidArgument(f"the body is not JSON: {error}", field="body") from None
-    if not isinstance(found, dict):
+    if not isinstance(request, dict):
         raise InvalidArgument("the body is not a JSON object", field="body")
-    return found
+    return request
 
 
 def fields(request: Mapping[str, Any], *known: str) -> None:
@@ -169,55 +169,55 @@ def fields(request: Mapping[str, Any], *known: str) -> None:
 
 def timeout_of(request: Mapping[str, Any]) -> float:
     """Return the request's `timeout_s`, validated, or the default."""
-    found = request.get("timeout_s", DEFAULT_TIMEOUT_S)
-    if isinstance(found, bool) or not isinstance(found, int | float):
-        raise InvalidArgument(f"timeout_s: {found!r} is not a number of seconds", field="timeout_s")
-    if not 0 < found <= MAX_TIMEOUT_S:
+    value = request.get("timeout_s", DEFAULT_TIMEOUT_S)
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise InvalidArgument(f"timeout_s: {value!r} is not a number of seconds", field="timeout_s")
+    if not 0 < value <= MAX_TIMEOUT_S:
         raise InvalidArgument(f"timeout_s: must be above 0 and at most {MAX_TIMEOUT_S:g} seconds", field="timeout_s")
-    return float(found)
+    return float(value)
 
 
 def id_of(request: Mapping[str, Any], field: str) -> int:
     """Return a field of the request, validated as a member id."""
-    found = request.get(field)
-    if isinstance(found, bool) or not isinstance(found, int) or not 0 < found < 1 << 64:
-        raise InvalidArgument(f"{field}: {found!r} is not a member id, a whole number above 0", field=field)
-    return found
+    value = request.get(field)
+    if isinstance(value, bool) or not isinstance(value, int) or not 0 < value < 1 << 64:
+        raise InvalidArgument(f"{field}: {value!r} is not a member id, a whole number above 0", field=field)
+    return value
 
 
 def target_of(request: Mapping[str, Any]) -> int | None:
-    """The target of a leadership transfer; None leaves the choice to the leader."""
+    """Return the target of a leadership transfer, or None to let the leader choose."""
     return None if request.get("target") is None else id_of(request, "target")
 
 
 def address_of(request: Mapping[str, Any], field: str) -> str:
     """Return a field of the request, validated as a "host:port" that can be dialled."""
-    found = request.get(field)
+    value = request.get(field)
     try:
-        if not isinstance(found, str) or len(found) > 300 or split_address(found)[1] == 0:
-            raise ValueError(f"{found!r} is not host:port")
+        if not isinstance(value, str) or len(value) > 300 or split_address(value)[1] == 0:
+            raise ValueError(f"{value!r} is not host:port")
     except ValueError as error:
         raise InvalidArgument(f"{field}: {error}", field=field) from None
-    return found
+    return value
 
 
 def changes_of(request: Mapping[str, Any]) -> tuple[list[MemberChange], dict[int, str]]:
     """Parse a request's membership changes. Returns them, and the admin addresses given for new members."""
     if "changes" not in request:
-        listed: Any = [{name: value for name, value in request.items() if name != "timeout_s"}]
+        items: Any = [{name: value for name, value in request.items() if name != "timeout_s"}]
     else:
         fields(request, "changes", "timeout_s")
-        listed = request["changes"]
-    if not isinstance(listed, list) or not 0 < len(listed) <= MAX_CHANGES or not all(is_object(one) for one in listed):
+        items = request["changes"]
+    if not isinstance(items, list) or not 0 < len(items) <= MAX_CHANGES or not all(is_object(item) for item in items):
         raise InvalidArgument(f"changes: expected a list of 1 to {MAX_CHANGES} objects", field="changes")
-    changes = [change_of(one) for one in listed]
-    if len({one.id for one in changes}) != len(changes):
+    changes = [change_of(item) for item in items]
+    if len({item.id for item in changes}) != len(changes):
         raise InvalidArgument("changes: give at most one change for each member", field="changes")
-    return changes, {one["id"]: address_of(one, "admin") for one in listed if one.get("admin") is not None}
+    return changes, {item["id"]: address_of(item, "admin") for item in items if item.get("admin") is not None}
 
 
 def is_object(value: object) -> bool:
-    """Whether it is a JSON object."""
+    """Whether `value` is a JSON object."""
     return isinstance(value, dict)
 
 
@@ -241,7 +241,7 @@ def change_of(request: Mapping[str, Any]) -> MemberChange:
 
 
 def membership_json(membership: Membership, admins: Mapping[int, str]) -> dict[str, Any]:
-    """A membership as JSON; `admins` has the admin addresses that are known."""
+    """Convert a membership to JSON data, adding the known admin addresses from `admins`."""
     return {
         "index": membership.index,
         "joint": membership.joint,
@@ -252,14 +252,14 @@ def membership_json(membership: Membership, admins: Mapping[int, str]) -> dict[s
         "auto_leave": membership.auto_leave,
         "members": [
             {
-                "id": one.id,
-                "address": one.address,
-                "admin": admins.get(one.id),
-                "voter": one.voter,
-                "learner": one.learner,
-                "outgoing": one.outgoing,
-                "leader": one.leader,
+                "id": member.id,
+                "address": member.address,
+                "admin": admins.get(member.id),
+                "voter": member.voter,
+                "learner": member.learner,
+                "outgoing": member.outgoing,
+                "leader": member.leader,
             }
-            for one in membership.members
+            for member in membership.members
         ],
     }

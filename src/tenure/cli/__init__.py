@@ -1,4 +1,4 @@
-"""The command line. `main` is the entry point of the `tenure` command; nothing else of tenure imports this package."""
+"""The command-line interface, with `main` as its entry point. No other part of tenure imports this package."""
 
 import sys
 
@@ -11,9 +11,9 @@ CLIENT_COMMANDS = "With --redis, the commands for keys, locks and schedules work
 
 
 def main() -> None:
-    """Run the `tenure` command; ends the process."""
+    """Run the `tenure` command and exit the process."""
     try:
-        import click  # noqa: F401 - asked for here, so that its absence gets a sentence instead of a traceback
+        import click  # noqa: F401 - checked here to print an install hint instead of a traceback
     except ModuleNotFoundError as error:
         if error.name != "click":
             raise

@@ -1,6 +1,6 @@
 """Options, credentials and exit codes shared by the commands that talk to a running member.
 
-Exit codes: 0 done, 1 refused or not reached, 2 invalid arguments, 3 the outcome is unknown.
+Exit codes: 0 success, 1 refused or unreachable, 2 invalid arguments, 3 unknown outcome.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ __all__ = [
     "trust",
 ]
 
-UNFOLDED = 10_000  # columns
+UNFOLDED = 10_000  # a console width at which no line wraps
 EXIT_REFUSED = 1
 EXIT_UNKNOWN = 3
 TOKEN_VARIABLE = "TENURE_ADMIN_TOKEN"
@@ -56,7 +56,7 @@ token_option = click.option(
 
 
 def admin_option(*, meaning: str = ANY_MEMBER) -> Callable[[Decorated], Decorated]:
-    """The option `--admin`."""
+    """Return a decorator that adds the `--admin` option."""
     return click.option(
         "--admin",
         "addresses",
@@ -68,7 +68,7 @@ def admin_option(*, meaning: str = ANY_MEMBER) -> Callable[[Decorated], Decorate
 
 
 def admin_options(command: Decorated) -> Decorated:
-    """The options by which a command finds a member."""
+    """Add the options for connecting to a member's admin endpoint, and `--json`."""
     for option in (
         click.option("--json", "as_json", is_flag=True, help="Print one JSON object."),
         click.option(
@@ -87,7 +87,7 @@ def admin_options(command: Decorated) -> Decorated:
 
 
 def source_of(url: str | None, option: str = "--url") -> str:
-    """Return what a refusal of a URL blames: the variable if it has given the URL, and otherwise the option."""
+    """Return where the URL came from, for error messages: `option` or the environment variable."""
     return "TENURE_URL" if url is None else option
 
 
@@ -99,7 +99,7 @@ def console_for_tables() -> Console:
 
 
 def read_token(file: Path | None) -> str | None:
-    """Return the token from the file, else from the environment, else None."""
+    """Read the admin token from `file`, or from the environment if no file is given. None if it is unset."""
     from tenure.engine._network.password_files import token_in
     from tenure.errors import InvalidArgument
 

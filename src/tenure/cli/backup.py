@@ -1,6 +1,6 @@
 """`tenure backup` and `tenure restore`.
 
-Exit codes: 0 done, 1 failed, 2 the command line is invalid.
+Exit codes: 0 success, 1 failure, 2 invalid arguments.
 """
 
 from __future__ import annotations
@@ -64,11 +64,19 @@ def backup(
     if isinstance(location, values.Directory | PostgresqlUrl):
         work = partial(save_from_here, location, file, replace=replace, timeout_s=timeout)
     elif isinstance(location, MembersUrl):
-        why = "members send backups from their admin address: use --admin, or give their settings file"
-        raise click.BadParameter(why, param_hint=source_of(url))
+        message = "members send backups from their admin address: use --admin, or give their settings file"
+        raise click.BadParameter(message, param_hint=source_of(url))
     else:
-        at = endpoints_of(addresses, url, token_file, ca)
-        work = partial(save_backup, at.addresses, file, replace=replace, timeout_s=timeout, token=at.token, tls=at.tls)
+        endpoints = endpoints_of(addresses, url, token_file, ca)
+        work = partial(
+            save_backup,
+            endpoints.addresses,
+            file,
+            replace=replace,
+            timeout_s=timeout,
+            token=endpoints.token,
+            tls=endpoints.tls,
+        )
     facts = facts_of(work, as_json)
     facts |= {"file": str(file), "bytes": file.stat().st_size}
     if as_json:
@@ -85,7 +93,7 @@ def backup(
 def save_from_here(
     location: values.Directory | PostgresqlUrl, path: Path, *, replace: bool, timeout_s: float
 ) -> Manifest:
-    """Save a verified backup of a store that this process opens."""
+    """Open the store in this process, save a backup, and verify it."""
     from tenure.cli import data_directory
     from tenure.migration.backup import verify
     from tenure.migration.files import new_file
@@ -103,10 +111,10 @@ def save_from_here(
 
 
 class Target(Directory):
-    """A directory, or a URL of PostgreSQL."""
+    """An argument type that accepts a directory or a PostgreSQL URL."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """See `Directory`."""
+        """Parse a PostgreSQL URL, and treat any other value as a directory."""
         if names_postgresql(str(value)):
             return located(value, option="DIRECTORY")
         return super().convert(value, param, ctx)
@@ -166,11 +174,11 @@ def restore(
             raise click.UsageError("a store in PostgreSQL has no cluster and no members: leave those options out")
         restore_to_database(file, directory, as_json=as_json)
         return
-    # Three directories that were restored with --id alone would be three clusters, each accepting writes.
+    # Restoring three directories with only --id would create three clusters that each accept writes.
     if (members is None) != (member_id is None):
         raise click.UsageError("--id and --members belong together, as in --id 2 --members 1,2,3")
     own = member_id or 1
-    voters = sorted({MEMBER_ID(one) for one in (members or "1").split(",")})
+    voters = sorted({MEMBER_ID(text) for text in (members or "1").split(",")})
     if own not in voters:
         raise click.BadParameter(f"it must include this member, {own}", param_hint="--members")
     work = partial(backups.restore, file, directory, cluster=cluster, member_id=own, voters=voters, as_whole=one_group)
@@ -188,15 +196,15 @@ def restore(
 def restore_empty(
     file: Path, directory: Path | None, after: int, *, cluster: str | None, member_id: int | None, as_json: bool
 ) -> None:
-    """`restore --empty`: the settings say which group the member is in, and who its peers are."""
+    """Run `restore --empty`, taking the member's group and peers from the settings file."""
     from tenure._configuration.settings_file import Remedies, load, parse_settings
     from tenure.migration.empty_store import found_empty
 
     def found() -> dict[str, Any]:
-        where = None if directory is None else str(directory)
+        path = None if directory is None else str(directory)
         remedies = Remedies(id="use --id")
-        settings = parse_settings(load(file), member_id=member_id, cluster=cluster, directory=where, remedies=remedies)
-        voters = [id for id, one in settings.members.items() if not one.learner]
+        settings = parse_settings(load(file), member_id=member_id, cluster=cluster, directory=path, remedies=remedies)
+        voters = [id for id, member in settings.members.items() if not member.learner]
         if settings.member_id not in voters:
             raise TenureError(f"member {settings.member_id} is a learner: start it with --join --learner instead")
         share = None if settings.layout is None else settings.layout.share
@@ -222,7 +230,7 @@ def restore_empty(
 
 
 def restore_to_database(file: Path, url: PostgresqlUrl, *, as_json: bool) -> None:
-    """`restore` into PostgreSQL."""
+    """Restore a backup into PostgreSQL."""
 
     def address() -> Address:
         from tenure._postgresql.store import terms_of
@@ -240,7 +248,7 @@ def restore_to_database(file: Path, url: PostgresqlUrl, *, as_json: bool) -> Non
 
 
 def facts_of(work: Callable[[], Manifest], as_json: bool) -> dict[str, Any]:
-    """What to print about the backup that `work` returns. A failure ends the process."""
+    """Run `work` and return a summary of its backup for printing. Exits the process on failure."""
     from tenure.migration.unfinished import UNFINISHED
 
     def facts() -> dict[str, Any]:

@@ -1,7 +1,7 @@
-"""`tenure bench`: run the suite on this machine and show what was found.
+"""`tenure bench`: runs the benchmarks on this machine and shows the results.
 
-The exit code says whether it ran, not how fast: 0 when every measurement was taken, 1 when one failed or a
-read was stale. With `--strict` a missed floor counts as a failure too.
+The exit code is 0 if every measurement completed, and 1 if one failed or a read was stale. Speed only affects the exit
+code with `--strict`, which also fails if a result is worse than its acceptable limit.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ T = TypeVar("T")
 EXIT_FAILED = 1
 EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE
 EXIT_INTERRUPTED = 130
-FILE_COLUMNS = 140  # a file has no width: the whole table
+FILE_COLUMNS = 140  # wide enough for the whole table when output is redirected
 
 
 @click.command("bench")
@@ -126,7 +126,7 @@ def bench(
             write_json(console, [finding.as_dict() for finding in findings], json_file)
         if plot_directory is not None:
             draw(console, report, plot_directory, goals=goals or strict)
-    if short and not chosen:  # the other suites have one length
+    if short and not chosen:  # the other suites ignore --short
         console.print("These figures are rough, since --short takes only a few samples.")
     if strict and any(finding.floor_met is False for finding in findings):
         sys.exit(EXIT_FAILED)
@@ -135,28 +135,28 @@ def bench(
 def compare_leases(
     console: Console, directory: Path | None, json_file: Path | None, plots: Path | None, *, short: bool, goals: bool
 ) -> list[Finding]:
-    """Run `--leases`, and show and write its results. A stale read then ends the command."""
+    """Run `--leases`, then print and save the results. Exits with an error if any read was stale."""
     from tenure._bench.leases import comparison, pictures
     from tenure._bench.leases.tables import show_comparison
 
-    found = measured(console, partial(comparison.run, comparison.SHORT if short else comparison.FULL, directory))
-    show_comparison(console, found)
+    results = measured(console, partial(comparison.run, comparison.SHORT if short else comparison.FULL, directory))
+    show_comparison(console, results)
     if goals:
-        console.print(table_of(found.findings, goals=True), "")
-    show_notes(console, found.skipped, found.seconds)
+        console.print(table_of(results.findings, goals=True), "")
+    show_notes(console, results.skipped, results.seconds)
     if json_file is not None:
-        write_json(console, found.as_dict(), json_file)
+        write_json(console, results.as_dict(), json_file)
     if plots is not None:
-        pictures.write_delays(found, plots / "delays.png")
-        pictures.write_timeline(found.timeline, plots / "timeline.png")
+        pictures.write_delays(results, plots / "delays.png")
+        pictures.write_timeline(results.timeline, plots / "timeline.png")
         console.print(f"[dim]pictures:[/] {plots / 'delays.png'}, {plots / 'timeline.png'}")
-    if stale := found.timeline.stale_reads:
+    if stale := results.timeline.stale_reads:
         leave(
             f"tenure: {len(stale):,} reads were stale, so leases are not safe on this machine: "
             'use reads="read_index" here, and report this with the output',
             EXIT_FAILED,
         )
-    return found.findings
+    return results.findings
 
 
 def write_json(console: Console, findings: object, path: Path) -> None:
@@ -165,7 +165,7 @@ def write_json(console: Console, findings: object, path: Path) -> None:
 
 
 def prepare_folder(option: str, folder: Path) -> None:
-    """Refuse a folder for results before minutes are spent on them."""
+    """Create the output folder and check that it is writable, before spending minutes on measurements."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
         tempfile.TemporaryFile(dir=folder).close()
@@ -174,9 +174,9 @@ def prepare_folder(option: str, folder: Path) -> None:
 
 
 def require_matplotlib() -> None:
-    """Say so before a minute has passed."""
+    """Exit with an install hint if matplotlib is missing."""
     try:
-        import matplotlib as _  # noqa: F401 - asked for here, so that its absence gets a sentence and costs no time
+        import matplotlib as _  # noqa: F401 - checked here to fail before the benchmarks run
     except ModuleNotFoundError as error:
         if error.name != "matplotlib":
             raise
@@ -184,13 +184,13 @@ def require_matplotlib() -> None:
 
 
 def measured(console: Console, suite: Callable[[Callable[[str, float], None]], T]) -> T:
-    """Run the suite under a progress bar. If it fails or is interrupted, the command ends."""
+    """Run the suite with a progress bar. Exits the process if the suite fails or is interrupted."""
     from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
     columns = (SpinnerColumn(), TextColumn("{task.description:<40}"), BarColumn(bar_width=40), TimeElapsedColumn())
     handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the members' data is removed
     try:
-        # a refresh takes a core for a moment, on a machine that may have two: rarely
+        # Refresh rarely: drawing competes with the benchmark on a machine with few cores.
         with Progress(*columns, console=console, transient=True, refresh_per_second=2) as progress:
             task = progress.add_task("fence", total=1.0)
             return suite(lambda what, done: progress.update(task, description=what, completed=done))
@@ -203,7 +203,7 @@ def measured(console: Console, suite: Callable[[Callable[[str, float], None]], T
 
 
 def show(console: Console, report: Report, *, goals: bool) -> None:
-    """Print the table, and what its terms mean."""
+    """Print the results table and its legend."""
     from tenure._bench.picture import spoken
     from tenure._bench.results import HEADLINE, explanations, times
 
@@ -221,8 +221,8 @@ def show(console: Console, report: Report, *, goals: bool) -> None:
 
 
 def show_notes(console: Console, skipped: Iterable[str], seconds: float) -> None:
-    for one in skipped:
-        console.print(f"[dim]left out:[/] {one}")
+    for note in skipped:
+        console.print(f"[dim]left out:[/] {note}")
     console.print(f"[dim]Measured in {seconds:.0f} s. Other work on this machine makes the values worse.[/]")
 
 
@@ -250,7 +250,7 @@ def table_of(findings: Iterable[Finding], *, goals: bool) -> Table:
 
 
 def goal_text(finding: Finding) -> str:
-    """Met, or which bound was missed."""
+    """Return a label that says whether the result met its goal, only its floor, or neither."""
     if finding.met is None:
         return ""
     if finding.met:
@@ -261,7 +261,7 @@ def goal_text(finding: Finding) -> str:
 
 
 def draw(console: Console, report: Report, into: Path, *, goals: bool) -> None:
-    """The pictures."""
+    """Write the latency plots as PNG and HTML."""
     from tenure._bench.picture import write_html, write_png
 
     write_png(report.shapes, into / "latency.png")

@@ -60,14 +60,14 @@ def check_history(file: str, max_steps: int, max_bytes: int) -> None:
         leave(f"tenure: cannot read {file}: {error.strerror or error}", EXIT_BAD_INPUT)
     except KeyboardInterrupt:
         leave("tenure: interrupted", EXIT_INTERRUPTED)
-    except Exception:  # noqa: BLE001 - whatever it is, it must not leave by a verdict's code
+    except Exception:  # noqa: BLE001 - a crash must not be mistaken for a result of the check
         leave(f"{traceback.format_exc()}tenure: internal error, no verdict", EXIT_INTERNAL)
     if not report.operations:
         leave(f"tenure: {file} has no operations: there is nothing to check", EXIT_BAD_INPUT)
     try:
         click.echo(summary(report))
     except BrokenPipeError:
-        sys.stdout = io.StringIO()  # the reader is gone; the exit code still has the result
+        sys.stdout = io.StringIO()  # the pipe is closed, but the exit code still reports the result
     sys.exit(EXIT_CODES[report.verdict])
 
 

@@ -1,7 +1,8 @@
-"""Opens a member's data directory for a command, with nothing but what the directory itself records.
+"""Opens a member's data directory for a command, using only the information stored in the directory.
 
-The command joins the store as one more sharing process. If none runs, it holds the member meanwhile, and a service that
-starts with `shared=True` attaches to it. So the member gets no argument that such a service must not inherit.
+The command attaches to a shared store like any other process. If no other process has the store open, the command runs
+the member itself, and a service that starts with `shared=True` attaches to the command. The member must therefore only
+get arguments that are safe for that service to inherit.
 """
 
 from __future__ import annotations
@@ -43,10 +44,10 @@ NO_MAJORITY = (
 
 @contextlib.contextmanager
 def open_directory(directory: Path) -> Iterator[KeyValue]:
-    """Provide the store in `directory`, with all its groups. It never creates one.
+    """Open the existing store in `directory`, including all its groups. Never creates a store.
 
     Raises:
-        TenureError: it cannot be used; the message says what to do.
+        TenureError: the store cannot be opened; the message says what to do.
     """
     stored, groups = recorded(directory)
     if groups == 1:
@@ -71,7 +72,7 @@ def open_sole_group(directory: Path, stored: MemberArguments) -> Store:
 
 
 def write_backup(directory: Path, file: IO[bytes], timeout_s: float) -> None:
-    """Write a backup of all groups of the store in `directory`. Raises what `open_directory` does."""
+    """Back up all groups of the store in `directory`. Raises the same errors as `open_directory`."""
     from tenure.migration.backup import Backup
 
     stored, groups = recorded(directory)
@@ -94,7 +95,7 @@ def open_groups(directory: Path, stored: MemberArguments, groups: int) -> Native
 
 
 def recorded(directory: Path) -> tuple[MemberArguments, int]:
-    """Return the arguments of the directory's member, and its number of groups."""
+    """Read the member's arguments and the number of groups from `directory`."""
     identity, roster = identity_of(directory), members_file.read(directory)
     if identity is None or roster is None:
         raise StorageError(
@@ -109,7 +110,7 @@ def recorded(directory: Path) -> tuple[MemberArguments, int]:
             path=str(directory),
         )
     cluster, member_id = uuid.UUID(bytes=identity[0]), identity[1]
-    # A restored directory has no addresses before its first start. A sole member can take any.
+    # A restored directory has no addresses until its first start. A sole member can listen anywhere.
     needs_none = not roster.addresses and (*roster.base_voters, *roster.base_learners) == (member_id,)
     members = None if needs_none else roster.addresses
     return MemberArguments(cluster=cluster, member_id=member_id, members=members), roster.groups
@@ -121,7 +122,7 @@ def open_stored(
     start: Callable[[MemberArguments], T],
     start_privately: Callable[[MemberArguments], T],
 ) -> T:
-    """Start the member. If a sole one cannot listen as recorded, start it on a loopback address."""
+    """Start the member. A sole member falls back to loopback if it cannot use its stored address."""
     try:
         return start(stored)
     except (AddressUnavailable, InvalidArgument) as error:

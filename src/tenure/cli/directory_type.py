@@ -1,4 +1,4 @@
-"""`Directory`: the type of the arguments that name a directory. Shells do not expand `~` in `--option=~/data`."""
+"""A click type for directory arguments. Needed because shells do not expand the `~` in `--option=~/data`."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ __all__: list[str] = []
 
 
 class Directory(click.Path):
-    """A path that is interpreted as `tenure.open` does."""
+    """A path that is interpreted the same way as in `tenure.open`."""
 
     def __init__(
         self, in_use: Callable[[Path], bool] | None = None, *, file_okay: bool = False, **options: Any
     ) -> None:
-        """See `directory_named` for `in_use`; None: the directory is a member's."""
+        """`in_use` is passed to `directory_named`. The default checks for a member's data."""
         super().__init__(file_okay=file_okay, **options)
         self._in_use = in_use
 

@@ -1,8 +1,7 @@
 """`Exerciser`: a small mixed load inside a member's process that times and checks every call.
 
-It runs only while its member leads. Most calls are lease reads; the rest are quorum reads and increments of a counter.
-Every read must show at least the last acknowledged increment. One that does not is counted in `stale`, and means a bug
-in tenure.
+The load only runs while the member is the leader. Most calls are lease reads; the rest are quorum reads and counter
+increments. A read that misses an acknowledged increment is counted in `stale`, and indicates a bug in tenure.
 """
 
 from __future__ import annotations
@@ -32,10 +31,10 @@ ROUND = ("write",) + ("lease_read",) * 8 + ("linearizable_read",) + ("lease_read
 
 
 class Exerciser:
-    """One thread of load."""
+    """Generates the load on a background thread."""
 
     def __init__(self, coordinator: Coordinator, machine: KeyValueMachine, rate: float) -> None:
-        """Aim at `rate` calls a second."""
+        """Start the load, with a target of `rate` calls per second."""
         self._coordinator = coordinator
         self._machine = machine
         self._pause_s = len(ROUND) / rate
@@ -53,12 +52,12 @@ class Exerciser:
         self._thread.start()
 
     def close(self) -> None:
-        """Stop; returns once the last call has ended."""
+        """Stop the load and wait for the call in progress."""
         self._stop.set()
         self._thread.join(2 * CALL_S)
 
     def report(self) -> dict[str, Any]:
-        """What was counted and measured so far. Any thread."""
+        """Return the counters and latencies so far. Thread-safe."""
         return {
             "fences": dict(self._counts),
             "latencies": self._latencies.summary(),
@@ -121,13 +120,13 @@ class Exerciser:
         return duration_ns
 
     def _first(self, what: str) -> None:
-        """Record the time of the first such call since this member became leader."""
+        """Record the time of the first call of this kind since the member became leader."""
         if not self._leadership[what]:
             self._leadership[what] = now_ns()
 
     def _check_counter(self) -> None:
         """After a fence, check that the counter shows everything that was acknowledged before the fence."""
-        shown = int(self._machine.get(COUNTER, True) or 0)
-        if shown < self._at_least:
+        value = int(self._machine.get(COUNTER, True) or 0)
+        if value < self._at_least:
             self._counts["stale"] += 1
-        self._at_least = max(self._at_least, shown)
+        self._at_least = max(self._at_least, value)

@@ -1,4 +1,4 @@
-"""How a new host joins a running cluster, and how it comes back to it after a restart.
+"""Joins a new host to a running cluster, and rejoins it after a restart.
 
 A running member sends an *invitation*: the cluster's name and id, its initial configuration, its members' addresses,
 and the shared settings. The new host opens an engine with it and goes through these steps, each of which is safe to
@@ -6,10 +6,11 @@ repeat after a crash:
 
     the directory exists -> added as a learner -> caught up -> promoted, unless it is to stay a learner
 
-The directory comes first, so that an added host has a durable identity. If the directory is empty and the id belongs to
-a member at the same address, that member lost its disk, and the leader adds the host as a new member. A sole founder
-is refused, since it would found the cluster again. So is any other used id, because its former owner may have promised
-or voted. The invitation is saved in the file `joined`, so a restart does not depend on other members.
+The directory is created first, so that the host has a durable identity before it is added. An empty directory with the
+id and address of an existing member means that the member lost its disk, and the leader adds the host as a new member.
+This is refused for a member that founded the cluster alone, because it would found a second one. Any other reuse of an
+id is refused too, because its former owner may have voted or made a lease promise. The invitation is saved in the file
+`joined`, so a restart does not depend on other members.
 """
 
 from __future__ import annotations
@@ -66,13 +67,13 @@ PAUSE_S = 0.1
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Invitation:
-    """What a new host must know of the cluster that it joins.
+    """The information that a new host needs to join a cluster.
 
     Attributes:
-        cluster: its name.
-        roster: its identity, its initial configuration, and the address book.
-        members: the known addresses of its members, by id.
-        belonging: the ids that belong to it now.
+        cluster: the cluster's name.
+        roster: the cluster's identity, initial configuration and address table.
+        members: the known member addresses, by id.
+        belonging: the ids of the current members.
         config: the settings that all members share, by name.
     """
 
@@ -96,38 +97,38 @@ def invite(answer: Mapping[str, Any]) -> Invitation:
     """Parse the invitation in a member's answer.
 
     Raises:
-        ProtocolError: it holds none.
+        ProtocolError: the answer is not a valid invitation.
     """
     try:
         roster = members_file.parse_roster(answer["roster"])
-        told = answer["membership"]["members"]
+        current_members = answer["membership"]["members"]
         members = {id: MemberAddresses(peer) for id, peer in roster.addresses.items()}
-        for one in told:
-            peer = one["address"] or roster.addresses.get(one["id"])
-            for address in (peer, one["admin"]):
+        for member in current_members:
+            peer = member["address"] or roster.addresses.get(member["id"])
+            for address in (peer, member["admin"]):
                 if address is not None:
                     split_address(address)
             if peer is not None:
-                members[int(one["id"])] = MemberAddresses(peer, admin=one["admin"])
+                members[int(member["id"])] = MemberAddresses(peer, admin=member["admin"])
         config = {name: value for name, value in dict(answer["config"]).items() if name not in NOT_SHARED}
         config.pop(SHARE_MARK, None)
         name = str(answer["cluster"])
         # a recovered cluster's id is not derived from its name
         cluster = name if cluster_uuid(name) == roster.cluster_id else str(roster.cluster_id)
-        return Invitation(cluster, roster, members, frozenset(int(one["id"]) for one in told), config)
+        return Invitation(cluster, roster, members, frozenset(int(member["id"]) for member in current_members), config)
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise ProtocolError(f"the answer is not a valid invitation: {error}") from None
 
 
 def keep(directory: Path, answer: Mapping[str, Any]) -> None:
-    """Store an invitation where `recall` finds it."""
+    """Save an invitation in the data directory, for use after a restart."""
     members_file.replace_file(
         directory / FILE_NAME, json.dumps({"version": FORMAT_VERSION, "invitation": answer}, indent=1)
     )
 
 
 def recall(directory: Path) -> Mapping[str, Any] | None:
-    """The invitation that was stored; None without one.
+    """Load the saved invitation, or return None if there is none.
 
     Raises:
         StorageError: the file cannot be read, or is damaged.
@@ -135,16 +136,16 @@ def recall(directory: Path) -> Mapping[str, Any] | None:
     path = directory / FILE_NAME
     try:
         with path.open("rb") as stream:
-            found = json.loads(stream.read(MAX_BYTES))
-        if found["version"] != FORMAT_VERSION or not isinstance(found["invitation"], dict):
-            raise ValueError(f"version {found['version']}")
+            saved = json.loads(stream.read(MAX_BYTES))
+        if saved["version"] != FORMAT_VERSION or not isinstance(saved["invitation"], dict):
+            raise ValueError(f"version {saved['version']}")
     except FileNotFoundError:
         return None
     except OSError as error:
         raise StorageError(f"cannot read {path}: {error}", path=str(path), errno=error.errno) from error
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise StorageError(f"{path} is damaged: {error}. {REMEDIES}", path=str(path)) from None
-    invitation: Mapping[str, Any] = found["invitation"]
+    invitation: Mapping[str, Any] = saved["invitation"]
     return invitation
 
 
@@ -161,28 +162,28 @@ def joining_settings(
         table: contents of a settings file; may be empty.
         directory: the `--directory` flag.
         token: the contacts' admin token.
-        flags: the rest, as for `parse_settings`.
+        flags: the remaining arguments for `parse_settings`.
 
     Raises:
         InvalidArgument: the settings are invalid, or the id may not be used.
         TenureError: no member sent an invitation, and none is saved.
     """
-    known = {"cluster": "not yet known"} | table
-    own = parse_settings(known, directory=directory, token=token, **flags)
+    provisional_table = {"cluster": "not yet known"} | table
+    own = parse_settings(provisional_table, directory=directory, token=token, **flags)
     fresh = is_fresh(own.directory)
     answer = ask_for_invitation(contacts, own, fresh=fresh)
     invitation = invite(answer)
     check_share(invitation, own)
-    named = table.get("cluster") if flags.get("cluster") is None else flags["cluster"]
-    check_cluster(invitation, named if own.layout is None else own.cluster)
+    cluster_name = table.get("cluster") if flags.get("cluster") is None else flags["cluster"]
+    check_cluster(invitation, cluster_name if own.layout is None else own.cluster)
     if fresh:
         check_newcomer(invitation, own.member_id, own.own)
-    told = parse_config(invitation.config | config_table(table, flags.get("files")), flags.get("overrides") or {})
+    config = parse_config(invitation.config | config_table(table, flags.get("files")), flags.get("overrides") or {})
     settings = dataclasses.replace(
         own,
         cluster=invitation.cluster,
         members=everybody(invitation, own),
-        config=told,
+        config=config,
         roster=invitation.roster,
     )
     return settings, answer
@@ -190,11 +191,11 @@ def joining_settings(
 
 def everybody(invitation: Invitation, own: Settings) -> dict[int, MemberAddresses]:
     """Merge the member addresses of the invitation with those of the local settings, including this member's."""
-    found = {
-        id: dataclasses.replace(own.members.get(id, one), peer=one.peer, admin=one.admin or admin_of(own, id))
-        for id, one in invitation.members.items()
+    merged = {
+        id: dataclasses.replace(own.members.get(id, member), peer=member.peer, admin=member.admin or admin_of(own, id))
+        for id, member in invitation.members.items()
     }
-    return dict(sorted((found | {own.member_id: own.own}).items()))
+    return dict(sorted((merged | {own.member_id: own.own}).items()))
 
 
 def admin_of(own: Settings, id: int) -> str | None:
@@ -203,16 +204,16 @@ def admin_of(own: Settings, id: int) -> str | None:
 
 
 def check_share(invitation: Invitation, own: Settings) -> None:
-    """Refuse an invitation to another group than the settings give this member."""
-    found, wanted = invitation.roster.share, None if own.layout is None else own.layout.share
-    if found == wanted:
+    """Reject an invitation to a group other than the one that the settings assign to this member."""
+    offered, wanted = invitation.roster.share, None if own.layout is None else own.layout.share
+    if offered == wanted:
         return
     if wanted is None:
         remedy = "give the settings file of all groups, with a table for this member"
     else:
         remedy = f"the settings put this member into {wanted}, so ask a member of that group"
     raise InvalidArgument(
-        f"join: the member asked belongs to {found or 'a store with one group'}: {remedy}", field="join"
+        f"join: the member asked belongs to {offered or 'a store with one group'}: {remedy}", field="join"
     )
 
 
@@ -237,27 +238,27 @@ def ask_for_invitation(contacts: Sequence[str], own: Settings, *, fresh: bool) -
     except ValueError as error:
         raise InvalidArgument(f"join: {error}", field="join") from None
     except (TenureError, OSError) as error:
-        kept = None if fresh else recall(own.directory)
-        if kept is None:
+        saved = None if fresh else recall(own.directory)
+        if saved is None:
             if isinstance(error, TenureError):
                 raise
             raise Refused(f"no member sent an invitation: {error}") from error
         logger.warning("no member sent an invitation (%s): using the one saved in %s", error, own.directory)
-        return kept
+        return saved
 
 
 def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> None:
     """Refuse an id or an address that belongs to another member.
 
     Raises:
-        AlreadyMember: the id was used before, by a directory that is not here.
-        InvalidArgument: the address is another member's.
+        AlreadyMember: the id has already been used with another directory.
+        InvalidArgument: the address belongs to another member.
     """
     known = invitation.roster.entry(id)
     if id in invitation.belonging and id in invitation.members and invitation.members[id].peer == own.peer:
         if invitation.roster.base_voters == (id,):  # it would elect itself before it hears from the others
             remedy = f"Run `tenure members remove {id}`, and join under an id that was never used"
-            if invitation.roster.share is None:  # one of several groups needs --join once it was recovered
+            if invitation.roster.share is None:  # in a multi-group store, a recovered group always needs --join
                 remedy += ". Or start it without --join, and with all members in its settings"
             raise AlreadyMember(
                 f"member {id} has founded the cluster alone, so with --join its empty directory would found another. "
@@ -270,8 +271,8 @@ def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> Non
         raise AlreadyMember(
             f"member {id} {state}, and this directory is empty: join under an id that was never used", id=id
         )
-    for other, one in invitation.members.items():
-        if one.peer == own.peer and other in invitation.belonging:
+    for other, member in invitation.members.items():
+        if member.peer == own.peer and other in invitation.belonging:
             raise InvalidArgument(f"{own.peer} is the address of member {other}", field="peer")
 
 
@@ -281,15 +282,16 @@ def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> Non
 class Joiner:
     """Joins an open engine to its cluster on a separate thread. `done` and `error` report the result.
 
-    `came_back` means that the member had joined before its last restart. Then only a removal since then is an error.
+    `came_back` is true if the member had already joined before this start. In that case, joining only fails if the
+    member has since been removed.
     """
 
     def __init__(
         self, engine: Engine, client: AdminClient, own: MemberAddresses, *, learner: bool, limit_s: float
     ) -> None:
-        """Join as `own`, and stay a learner if `learner`; give up after `limit_s`.
+        """Prepare to join with the addresses `own` within `limit_s`. If `learner` is true, skip the promotion.
 
-        A member that belongs to the group already waits for it as after any restart: without a limit.
+        The time limit does not apply to an existing member, which waits for its group as after any restart.
         """
         self._engine = engine
         self._client = client
@@ -356,23 +358,23 @@ class Joiner:
             request["admin"] = self._own.admin
         try:
             self._client.post("/v1/members", request, timeout=self._timeout())
-        except AlreadyMember:  # added by an attempt with unknown outcome, or removed for good
+        except AlreadyMember:  # either an earlier attempt succeeded, or the id was permanently removed
             return self._is_told()
         return True
 
     def _is_told(self) -> bool:
-        """Whether the leader lists this member. Raises if it was removed, or if another host has its id.
+        """Return whether the cluster lists this member. Raises if it was removed or another host has its id.
 
-        Returns False if only followers answer.
+        Returns False if a follower answers and does not list the member.
         """
         answer = self._client.get("/v1/members", timeout=ASK_S)
         id = self._engine.member_id
-        for one in answer["members"]:
-            if one["id"] != id:
+        for info in answer["members"]:
+            if info["id"] != id:
                 continue
-            if one["address"] not in (None, self._address):
+            if info["address"] not in (None, self._address):
                 raise AlreadyMember(
-                    f"member {id} is another host, at {one['address']}: join under an id that was never used, with an "
+                    f"member {id} is another host, at {info['address']}: join under an id that was never used, with an "
                     "empty directory",
                     id=id,
                 )
@@ -402,7 +404,7 @@ class Joiner:
             )
         except NotALearner:
             pass
-        return False  # until this member has applied it too
+        return False  # retry until this member has applied the promotion
 
     def _own_info(self) -> MemberInfo | None:
         return self._engine.configuration().member(self._engine.member_id)

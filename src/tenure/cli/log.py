@@ -1,6 +1,6 @@
 """`tenure log verify|dump DIRECTORY`: shows a member's log, and whether the member could start from it.
 
-Both only read; the member must not be running. The exit codes are a contract with scripts:
+Both commands are read-only, and the member must be stopped. Scripts rely on these exit codes:
 
     0   intact
     1   intact except for a torn tail: an incomplete last write, which the next start cuts off
@@ -44,7 +44,7 @@ BEFORE_MARK = "damaged: the log ends there, but later writes had been synced"
 
 
 class Exit(IntEnum):
-    """The exit codes; see above."""
+    """The exit codes, as listed in the module docstring."""
 
     WHOLE = 0
     TORN = 1
@@ -69,7 +69,7 @@ class Finding:
 
 @dataclass
 class CheckResult:
-    """What `verify` found."""
+    """The result of `verify`."""
 
     directory: str
     cluster_id: str = ""
@@ -171,8 +171,8 @@ def check_directory(directory: str) -> CheckResult:
             if torn:
                 name = result.segments[-1]["name"]
                 result.torn = Finding(name, torn, "a torn tail; the next start cuts it off")
-            short = (one for one in result.segments if one["size"] < one["capacity"])
-            result.damage += [Finding(one["name"], one["size"], SHORT) for one in short]
+            short = (segment for segment in result.segments if segment["size"] < segment["capacity"])
+            result.damage += [Finding(segment["name"], segment["size"], SHORT) for segment in short]
         except CorruptLog as error:
             result.damage.append(Finding(Path(str(error.path)).name, error.offset, what_is_wrong(error)))
         except NewerFormat:
@@ -182,19 +182,19 @@ def check_directory(directory: str) -> CheckResult:
                 raise
             result.damage.append(Finding(directory, None, str(error)))
         check_snapshots(result, reader.cluster_id, groups)
-    for group, found in groups.items():
+    for group, recovered in groups.items():
         result.groups[group] = {
-            **found.hard._asdict(),
-            "snapshot": None if found.snapshot is None else found.snapshot._asdict(),
-            "first_index": found.entries[0].index if found.entries else None,
-            "last_index": found.entries[-1].index if found.entries else None,
+            **recovered.hard._asdict(),
+            "snapshot": None if recovered.snapshot is None else recovered.snapshot._asdict(),
+            "first_index": recovered.entries[0].index if recovered.entries else None,
+            "last_index": recovered.entries[-1].index if recovered.entries else None,
         }
     result.unfinished = sorted(path.name for path in Path(directory).glob("snapnew-*"))
     return result
 
 
 def what_is_wrong(error: CorruptLog) -> str:
-    """The error's message, without the file and the offset."""
+    """Return the error's message without the file name and offset."""
     text = str(error).removeprefix(f"{error.path} ").removesuffix("; nothing was changed")
     return text.replace(f" at offset {error.offset}", "").removeprefix("is ")
 
@@ -217,29 +217,34 @@ def check_snapshots(result: CheckResult, cluster_id: bytes, groups: dict[int, Re
         if (match := SNAPSHOT.fullmatch(path.name)) is None:
             continue
         group, index, term = (int(number, 16) for number in match.groups())
-        found: dict[str, Any] = {"name": path.name, "group": group, "index": index, "term": term}
+        snapshot: dict[str, Any] = {"name": path.name, "group": group, "index": index, "term": term}
         try:
             _, size, state = folder.verify(group, index, term)
-            found |= {"sound": True, "size": size, "state_bytes": state, "joins": joins(groups.get(group), index, term)}
-            if found["joins"]:
+            snapshot |= {
+                "sound": True,
+                "size": size,
+                "state_bytes": state,
+                "joins": joins(groups.get(group), index, term),
+            }
+            if snapshot["joins"]:
                 joined.add(group)
         except CorruptLog as error:
-            found |= {"sound": False}
+            snapshot |= {"sound": False}
             result.damage.append(Finding(path.name, error.offset, "damaged"))
         except ForeignCluster:
-            found |= {"sound": False}
+            snapshot |= {"sound": False}
             result.damage.append(Finding(path.name, None, "of another cluster"))
         except StorageError as error:
             if error.errno != errno.EIO:
                 raise
-            found |= {"sound": False}
+            snapshot |= {"sound": False}
             result.damage.append(Finding(path.name, None, "unreadable"))
-        result.snapshots.append(found)
-    for group, log_of in groups.items():
-        if log_of.snapshot is not None and group not in joined:
-            behind = f"which begins after index {log_of.snapshot.index}"
-            what = f"no intact snapshot connects to the log of group {group}, {behind}"
-            result.damage.append(Finding(result.directory, None, what))
+        result.snapshots.append(snapshot)
+    for group, recovered in groups.items():
+        if recovered.snapshot is not None and group not in joined:
+            start = f"which begins after index {recovered.snapshot.index}"
+            message = f"no intact snapshot connects to the log of group {group}, {start}"
+            result.damage.append(Finding(result.directory, None, message))
 
 
 def joins(found: RecoveredGroup | None, index: int, term: int) -> bool:
@@ -261,11 +266,11 @@ def lines_of(result: CheckResult) -> Iterator[str]:
         if snapshot["sound"]:
             use = "" if snapshot["joins"] else ", does not connect to the log"
             yield f"{snapshot['name']}: index {snapshot['index']}, {snapshot['size']} bytes{use}"
-    for group, found in result.groups.items():
-        behind = "" if found["snapshot"] is None else f" after snapshot {found['snapshot']['index']}"
-        first, last = found["first_index"], found["last_index"]
+    for group, info in result.groups.items():
+        after = "" if info["snapshot"] is None else f" after snapshot {info['snapshot']['index']}"
+        first, last = info["first_index"], info["last_index"]
         entries = "no entries" if last is None else f"entries {first}-{last}"
-        yield f"group {group}: {entries}{behind}, term {found['term']}, vote {found['vote']}, commit {found['commit']}"
+        yield f"group {group}: {entries}{after}, term {info['term']}, vote {info['vote']}, commit {info['commit']}"
     yield from (f"{name}: unfinished" for name in result.unfinished)
     if result.torn is not None:
         yield str(result.torn)
@@ -308,14 +313,14 @@ def line_of(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
         text = f"{values.pop('term')}/{values.pop('index')}"
     else:
         text = ""
-    words = [f"{name}={list(value) if isinstance(value, tuple) else value}" for name, value in values.items()]
+    fields = [f"{name}={list(value) if isinstance(value, tuple) else value}" for name, value in values.items()]
     repeated = " (repeated)" if record.repeated else ""
-    words = [word for word in (text, *words) if word]
+    fields = [word for word in (text, *fields) if word]
     where = f"{segment.name} @{batch.offset} #{batch.number} group {record.group}"
-    return f"{where} {record.what}{repeated} {' '.join(words)}"
+    return f"{where} {record.what}{repeated} {' '.join(fields)}"
 
 
-# ---------------------------------------------------------------------------------------------------------------- ends
+# --------------------------------------------------------------------------------------------------------------- exits
 
 
 @contextmanager
@@ -326,7 +331,7 @@ def other_errors_exit_undecided(directory: str) -> Iterator[None]:
     try:
         yield
     except BrokenPipeError:
-        sys.stdout = io.StringIO()  # the reader is gone
+        sys.stdout = io.StringIO()  # the pipe is closed
         sys.exit(Exit.NO_RESULT)
     except (TenureError, OSError) as error:
         warn(f"{directory}: {error}")

@@ -124,16 +124,20 @@ def show(answer: dict[str, Any], *, as_json: bool) -> None:
 
 
 def members_table(answer: dict[str, Any]) -> Table:
-    """The members as a table, for `rich`."""
+    """Build a `rich` table of the members."""
     from rich import box
     from rich.table import Table
 
     table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
     for name in ("member", "address", "role", "leader", "admin"):
         table.add_column(name, overflow="fold")
-    for one in answer["members"]:
+    for member in answer["members"]:
         table.add_row(
-            str(one["id"]), one["address"] or "-", role(one), "leader" if one["leader"] else "", one["admin"] or "-"
+            str(member["id"]),
+            member["address"] or "-",
+            role(member),
+            "leader" if member["leader"] else "",
+            member["admin"] or "-",
         )
     return table
 

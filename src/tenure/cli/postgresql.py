@@ -1,4 +1,4 @@
-"""`tenure postgresql`: what only an operator does for a store in PostgreSQL. Also its part of `tenure status`."""
+"""`tenure postgresql`: operator commands for a store in PostgreSQL. Also implements `tenure status` for it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ __all__ = ["database_url", "postgresql", "show_status"]
 
 
 def database_url(url: str | None) -> PostgresqlUrl:
-    """Interpret `--url`, or else `TENURE_URL`."""
+    """Parse `--url`, falling back to `TENURE_URL`."""
     if url is None and variable("url") is None:
         raise click.UsageError("Give a postgresql:// URL with --url or TENURE_URL.")
     if not isinstance(location := located(url), PostgresqlUrl):
@@ -59,7 +59,7 @@ def upgrade(url: str | None) -> None:
 
 
 def show_status(location: PostgresqlUrl, timeout_s: float, *, as_json: bool) -> None:
-    """Print what a new instance finds. The exit code is 0 if the store answers within the timeout."""
+    """Open the store, print its status and exit. The exit code is 0 if the store answers within the timeout."""
     from tenure._observation.store_report import StoreReport
     from tenure.admin.sentences import job_lines, problem_lines
 

@@ -1,8 +1,8 @@
-"""`tenure recover`: a new cluster from one surviving member, when the majority of the old one is lost for good.
+"""`tenure recover`: creates a new cluster from one surviving member after a majority is permanently lost.
 
-The member's directory may be damaged. What is intact is used, and the command says what is lost.
+If the member's directory is damaged, the command uses the intact parts and reports what is lost.
 
-Exit codes: 0 done, 1 the directory cannot be used, 2 invalid arguments or no confirmation.
+Exit codes: 0 success, 1 the directory cannot be used, 2 invalid arguments or no confirmation.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ tenure serve FILE --cluster {cluster} --id {id} --directory {quoted_directory}
 It is still {share}. FILE has the settings of all groups: keep its `cluster`, and remove the lost members from it.
 This member, and those that join it, need FILE and this --cluster at every start.
 If a lost member's machine returns, wipe its directory before anything starts there."""
-# `tenure serve` has one group in a process.
+# `tenure serve` runs only one group per process.
 EMBED = (
     "NativeEngine(KeyValueMachine(), directory={directory!r}, cluster_id='{cluster}', member_id={id}, "
     "members={{{id}: {address!r}}}, groups={groups})"
@@ -115,43 +115,50 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
         if not confirmed and not recovery.pending(directory):
             survivor = recovery.survey(directory, member_id)
             confirm(directory, survivor)
-        made = recovery.recover(directory, member_id, own_address)
+        recovered = recovery.recover(directory, member_id, own_address)
     except TenureError as error:
         leave(f"tenure: {error}", EXIT_REFUSED)
-    if confirmed and made.damage:
-        click.echo("\n".join(made.damage), err=True)
+    if confirmed and recovered.damage:
+        click.echo("\n".join(recovered.damage), err=True)
     if as_json:
         click.echo(
             json.dumps(
                 {
-                    "cluster": str(made.cluster_id),
-                    "member": made.member_id,
-                    "base_index": made.base_index,
-                    "kept": str(made.kept),
-                    **({"groups": made.groups} if made.groups > 1 else {}),
-                    **({"share": list(made.share)} if made.share else {}),
-                    **({"damage": made.damage} if made.damage else {}),
+                    "cluster": str(recovered.cluster_id),
+                    "member": recovered.member_id,
+                    "base_index": recovered.base_index,
+                    "kept": str(recovered.kept),
+                    **({"groups": recovered.groups} if recovered.groups > 1 else {}),
+                    **({"share": list(recovered.share)} if recovered.share else {}),
+                    **({"damage": recovered.damage} if recovered.damage else {}),
                 }
             )
         )
     else:
-        facts = {"id": made.member_id, "cluster": made.cluster_id, "address": own_address, "directory": str(directory)}
+        facts = {
+            "id": recovered.member_id,
+            "cluster": recovered.cluster_id,
+            "address": own_address,
+            "directory": str(directory),
+        }
         facts["quoted_directory"] = shlex.quote(str(directory))
-        facts["quoted_member"] = shlex.quote(f"{made.member_id}={own_address}")  # an IPv6 address has brackets
+        facts["quoted_member"] = shlex.quote(f"{recovered.member_id}={own_address}")  # an IPv6 address has brackets
         is_python = has_python_machine(Path(directory))
-        how = OWN_MACHINE if is_python else SERVE if made.groups == 1 else EMBED
-        start = (IN_GROUPS if made.share else how).format(groups=made.groups, share=made.share, **facts)
-        click.echo(DONE.format(kept=made.kept, start=start, **facts))
-        if made.groups == 1 and not made.share:  # these calls open no other store
-            arguments = f"{str(directory)!r}, cluster='{made.cluster_id}', member_id={made.member_id}"
-            # Without `members`, a program listens on any free port of loopback. The recorded port may be taken by now.
+        template = OWN_MACHINE if is_python else SERVE if recovered.groups == 1 else EMBED
+        start = (IN_GROUPS if recovered.share else template).format(
+            groups=recovered.groups, share=recovered.share, **facts
+        )
+        click.echo(DONE.format(kept=recovered.kept, start=start, **facts))
+        if recovered.groups == 1 and not recovered.share:  # these calls only support single-group stores
+            arguments = f"{str(directory)!r}, cluster='{recovered.cluster_id}', member_id={recovered.member_id}"
+            # Without `members`, a program picks a free loopback port. The recorded port may be in use by now.
             if address is not None or not own_address.startswith("127.0.0.1:"):
-                arguments += f", members={{{made.member_id}: {own_address!r}}}"
+                arguments += f", members={{{recovered.member_id}: {own_address!r}}}"
             click.echo((REPLICATED if is_python else OPEN).format(arguments=arguments))
 
 
 def describe_logs(survivor: Survivor) -> str:
-    """Where the log of each group ends."""
+    """Describe where each group's log ends."""
     ends = [LOG_END.format_map(end._asdict()) for end in survivor.groups]
     if len(ends) == 1:
         return f"Its log {ends[0]}"

@@ -1,4 +1,4 @@
-"""`tenure run-schedules`: imports a service's modules, and makes the runs of their schedules."""
+"""`tenure run-schedules`: imports a service's modules and runs the schedules that they declare."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def run_schedules(modules: tuple[str, ...], names: tuple[str, ...], start_member
         sys.path.insert(0, str(Path.cwd()))
         for module in modules:
             load(module)
-        logging.basicConfig(format="%(asctime)s %(levelname)s %(name)s: %(message)s")  # unless the modules have
+        logging.basicConfig(format="%(asctime)s %(levelname)s %(name)s: %(message)s")  # no-op if already set up
 
     try:
         dedicated.run_schedules(declare, names, click.echo)
@@ -43,15 +43,15 @@ def run_schedules(modules: tuple[str, ...], names: tuple[str, ...], start_member
 
 
 def load(module: str) -> None:
-    """An error inside the module keeps its traceback."""
-    mistake = click.BadParameter(
+    """Import a module. A missing module is a usage error, but an error inside the module keeps its traceback."""
+    not_found = click.BadParameter(
         f"there is no module {module!r} here or on Python's path: give a name such as shop.jobs", param_hint="MODULE"
     )
     if not all(module.split(".")) or module.endswith(".py"):
-        raise mistake
+        raise not_found
     try:
         importlib.import_module(module)
     except ModuleNotFoundError as error:
         if f"{module}.".startswith(f"{error.name}."):
-            raise mistake from None
+            raise not_found from None
         raise

@@ -1,4 +1,4 @@
-"""`ServedGroup`: what `tenure serve` adds to a member whose cluster is one group of a larger store."""
+"""Support in `tenure serve` for a member whose cluster is one group of a larger store."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ FORWARDING_S = 5.0  # how much longer than the owner's own timeout a forwarded r
 
 
 def check_start(settings: Settings, *, exercise: bool) -> None:
-    """Raise `InvalidArgument` for options that a member of one of several groups cannot have."""
+    """Raise `InvalidArgument` for options that are not allowed in a multi-group store."""
     if settings.layout is None:
         return
     if exercise:
@@ -38,28 +38,28 @@ def check_start(settings: Settings, *, exercise: bool) -> None:
 
 
 class Trust:
-    """Returns the TLS context that checks other members' certificates, a new one when the authority's file changes."""
+    """Provides the TLS context for verifying other members, and reloads it when the CA file changes."""
 
     def __init__(self, config: Config) -> None:
         self._config = config
         self._made: tuple[object, ssl.SSLContext | None] | None = None
 
     def __call__(self) -> ssl.SSLContext | None:
-        """Any thread. Raises `CredentialsError` or `OSError` if the file cannot be used."""
+        """Return the context. Thread-safe. Raises `CredentialsError` or `OSError` if the file is unusable."""
         if self._config.certificate_file is None:
             return None
         file = self._config.authority_file
-        stamp = None if file is None else ((found := os.stat(file)).st_ino, found.st_mtime_ns, found.st_size)  # noqa: PTH116
-        if (made := self._made) is None or made[0] != stamp:
-            self._made = made = (stamp, context_of(file or True))
-        return made[1]
+        stamp = None if file is None else ((stat := os.stat(file)).st_ino, stat.st_mtime_ns, stat.st_size)  # noqa: PTH116
+        if (cached := self._made) is None or cached[0] != stamp:
+            self._made = cached = (stamp, context_of(file or True))
+        return cached[1]
 
 
 class ServedGroup:
-    """Observes all groups from its construction until `map.close`.
+    """Monitors all groups of the store until `map.close` is called.
 
     Attributes:
-        map: where the groups are now.
+        map: the current addresses and leader of each group.
     """
 
     def __init__(self, settings: Settings, layout: Layout) -> None:
@@ -72,12 +72,12 @@ class ServedGroup:
 
     def _addresses(self, name: str) -> list[dict[int, tuple[str, int]]]:
         return [
-            {id: parse_dial_address(name, text) for id, one in group.items() if (text := getattr(one, name))}
+            {id: parse_dial_address(name, text) for id, member in group.items() if (text := getattr(member, name))}
             for group in self._layout.members
         ]
 
     def router(self) -> Router:
-        """Return the way to the DynamoDB endpoints of the other groups."""
+        """Return a router that forwards DynamoDB requests to the other groups."""
         from tenure.adapters.dynamodb.forwarding import Forwarder
         from tenure.adapters.dynamodb.routing import Router
 
@@ -86,14 +86,14 @@ class ServedGroup:
         return Router(self._layout.store, self._layout.share, forwarder)
 
     def report(self) -> dict[str, Any]:
-        """Return the field `layout` of this member's status."""
+        """Return the `layout` field of this member's status."""
         layout = self._layout
         groups = [
             {
                 "first_slot": (slots := slots_of(number, layout.share.groups))[0],
                 "last_slot": slots[-1],
                 "leader": self.map.leader(number),
-                "admins": {str(id): one.admin for id, one in members.items() if one.admin is not None},
+                "admins": {str(id): member.admin for id, member in members.items() if member.admin is not None},
             }
             for number, members in enumerate(layout.members)
         ]

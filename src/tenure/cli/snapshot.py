@@ -1,8 +1,8 @@
-"""`tenure snapshot`: tells one member to take a snapshot, or every member of a settings file's cluster.
+"""`tenure snapshot`: requests a snapshot from one member, or from every member of a cluster.
 
-The file only leads to the members. They know who has joined since it was written, and who was removed.
+A settings file is only a starting point. The members supply the current membership, which may have changed since.
 
-Exit codes with a file: 0 every member has a snapshot, 1 one was missed, 2 invalid arguments.
+Exit codes with a file: 0 every member has a snapshot, 1 a member was missed, 2 invalid arguments.
 """
 
 from __future__ import annotations
@@ -57,25 +57,27 @@ def snapshot(
             click.echo(line_of(outcomes[-1]))
     if as_json:
         echo_json({"members": outcomes})
-    if any("error" in one for one in outcomes):
+    if any("error" in outcome for outcome in outcomes):
         sys.exit(EXIT_REFUSED)
 
 
 def targets_in(reports: Reports) -> Iterator[dict[str, Any]]:
-    """Yield each member's id, admin address and group, where known. One that cannot be asked has an `error`."""
+    """Yield each member's id, admin address and group, where known. Unreachable members also have an `error`."""
     from tenure.admin.sentences import is_outside, newest_members
 
     clusters = by_cluster(reports)
     members = {group: newest_members(cluster.values()) for group, cluster in clusters.items()}
-    # A silent address that no report lists belongs to a removed member, provided that the reports list members.
-    answering = [group for group, cluster in clusters.items() if any("error" not in one for one in cluster.values())]
+    # If the reports list members, an unresponsive address that none of them lists belongs to a removed member.
+    answering = [
+        group for group, cluster in clusters.items() if any("error" not in reply for reply in cluster.values())
+    ]
     are_members_known = bool(answering) and all(members[group] for group in answering)
     for group, cluster in clusters.items():
-        of_group = {} if group is None else {"group": group[1]}
+        group_field = {} if group is None else {"group": group[1]}
         ids = set[int]().union(*members[group].values())
         for address, report in cluster.items():
             id = report.get("member_id")
-            target = of_group | {"member": id, "admin": address}
+            target = group_field | {"member": id, "admin": address}
             was_removed = are_members_known if id is None else bool(ids) and id not in ids
             if "error" not in report:
                 if not is_outside(report, members[group]):
@@ -83,14 +85,14 @@ def targets_in(reports: Reports) -> Iterator[dict[str, Any]]:
             elif not was_removed:
                 yield target | {"error": error_line(address, report["error"])}
         for id in sorted(ids - {report.get("member_id") for report in cluster.values()}):
-            yield of_group | {"member": id, "admin": None, "error": NO_ADDRESS}
+            yield group_field | {"member": id, "admin": None, "error": NO_ADDRESS}
     for group in unasked_leaders(reports):
         if group is not None:
             yield {"group": group[1], "member": None, "admin": None, "error": NO_GROUP}
 
 
 def take(endpoints: Endpoints, address: str, timeout_s: float) -> dict[str, Any]:
-    """Return one member's answer, or the `error` that came instead."""
+    """Request a snapshot from one member. Returns its reply, or a dict with an `error`."""
     from tenure.admin import AdminClient
 
     try:
@@ -102,9 +104,9 @@ def take(endpoints: Endpoints, address: str, timeout_s: float) -> dict[str, Any]
 def line_of(outcome: dict[str, Any]) -> str:
     """Describe a member's answer, or why there is none."""
     member = "a member" if outcome["member"] is None else f"member {outcome['member']}"
-    who = f"group {outcome['group']}: {member}" if "group" in outcome else member
+    label = f"group {outcome['group']}: {member}" if "group" in outcome else member
     if "error" in outcome:
-        return f"{who} was missed: {outcome['error']}"
+        return f"{label} was missed: {outcome['error']}"
     if "indexes" in outcome:
-        return f"{who} has a snapshot of each of its {len(outcome['indexes'])} groups"
-    return f"{who} has a snapshot at index {outcome['index']:,}"
+        return f"{label} has a snapshot of each of its {len(outcome['indexes'])} groups"
+    return f"{label} has a snapshot at index {outcome['index']:,}"

@@ -1,16 +1,16 @@
 """`tenure status ADDRESS...`: shows the state of running members.
 
-One address is enough, because each member reports the admin addresses that it knows. The table is followed by the
-meaning of its columns, on standard error so that scripts do not see it, and by notices with their remedies.
+One address is enough, because each member reports the admin addresses that it knows. After the table come a legend (on
+standard error, so that scripts do not see it) and any notices with their remedies.
 
-`--wait` polls until the cluster is ready: every member answers, one leads, and all have applied what was committed at
-that point. A member whose admin address is not known cannot be asked. It is listed as the others see it, and if it
-votes, the leader must be connected to it.
+`--wait` polls until the cluster is ready: every member answers, there is a leader, and all have applied what was
+committed at that point. A member with no known admin address is listed as the others see it. If it is a voter, the
+leader must be connected to it.
 
 In a store with several groups, all of this holds for each group, and a second table has a row for each. The members
 must also agree on the number of groups, and only one cluster may answer for each.
 
-Exit codes: 0 every member runs and one leads (with `--wait`: the cluster is ready), 1 otherwise.
+Exit codes: 0 if every member is running and there is a leader (with `--wait`, if the cluster is ready), otherwise 1.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ def status(
     command looks for a PostgreSQL URL in $TENURE_URL, then for addresses in $TENURE_ADMIN, and finally for a settings
     file in $TENURE_URL.
     """
-    if arguments == ("",):  # from a script that passes a variable which is not set
+    if arguments == ("",):  # a script passed an unset variable
         arguments = ()
     if url is None and len(arguments) == 1 and (names_postgresql(arguments[0]) or arguments[0].endswith(".toml")):
         url, arguments = arguments[0], ()
@@ -132,8 +132,8 @@ def status(
     else:
         console = console_for_tables()
         clusters = by_cluster(reports).values()
-        unasked = [one for cluster in clusters for one in unasked_members(cluster)]
-        rows = [*reports.items(), *(("-", one) for one in unasked)]
+        unasked = [member for cluster in clusters for member in unasked_members(cluster)]
+        rows = [*reports.items(), *(("-", member) for member in unasked)]
         rows.sort(key=lambda row: position_of(row[1]))
         console.print(status_table(rows, wide=console.width >= WIDE))
         if (groups := groups_table(reports)) is not None:
@@ -144,25 +144,25 @@ def status(
             click.secho(OF_GROUPS, dim=True, err=True)
         errors = (error_line(address, report["error"]) for address, report in reports.items() if "error" in report)
         found = reports.values()
-        hints = (UNASKED.format_map(one) for one in unasked)
+        hints = (UNASKED.format_map(member) for member in unasked)
         sentences = [lines(found) for lines in (notice_lines, unreachable_lines, version_lines)]
         sentences += [lines(cluster.values()) for cluster in clusters for lines in (job_lines, problem_lines)]
         for group, cluster in by_cluster(reports).items():
             prefix = "" if group is None else f"group {group[1]}: "
-            of_cluster = (*outside_lines(cluster.values()), *replacement_lines(cluster.values()))
-            sentences.append([prefix + line for line in of_cluster])
+            cluster_lines = (*outside_lines(cluster.values()), *replacement_lines(cluster.values()))
+            sentences.append([prefix + line for line in cluster_lines])
         for line in chain(errors, hints, conflict_lines(reports), *sentences):
             console.print(line, markup=False, emoji=False, soft_wrap=True)
     sys.exit(0 if done else 1)
 
 
 def error_line(address: str, error: str) -> str:
-    """The error, beginning with the address."""
+    """Prefix the error with the address, unless it already starts with it."""
     return error if error.startswith(address) else f"{address}: {error}"
 
 
 def is_led(reports: dict[str, dict[str, Any]]) -> bool:
-    """Whether every member runs and each group has a leader among them."""
+    """Whether every member is running and each group has a leader."""
     return (
         bool(reports)
         and all(map(is_cluster_led, by_cluster(reports).values()))
@@ -174,25 +174,25 @@ def is_led(reports: dict[str, dict[str, Any]]) -> bool:
 def is_cluster_led(reports: dict[str, dict[str, Any]]) -> bool:
     if any("error" in report or report.get("state") in ("failed", "closed") for report in reports.values()):
         return False
-    if any(one["voter"] and one["state"] == "unreachable" for one in unasked_members(reports)):
+    if any(member["voter"] and member["state"] == "unreachable" for member in unasked_members(reports)):
         return False
     states = by_group(reports, "state", None)
-    return bool(states) and all("leader" in of_group for of_group in states)
+    return bool(states) and all("leader" in group_states for group_states in states)
 
 
 def groups_of(report: Mapping[str, Any]) -> Sequence[Mapping[str, Any]]:
-    """The state of each group. The report of a host with one group is that group's state."""
+    """Return the state of each group. For a single-group host, that is the report itself."""
     return report.get("groups") or [report]
 
 
 def by_group(reports: dict[str, dict[str, Any]], field: str, default: Any) -> list[tuple[Any, ...]]:
-    """For each group, the value of a field in every report."""
+    """Return, for each group, the values of `field` across all reports."""
     values = ([group.get(field, default) for group in groups_of(report)] for report in reports.values())
     return list(zip_longest(*values, fillvalue=default))
 
 
 def unasked_members(reports: dict[str, dict[str, Any]]) -> list[dict[str, Any]]:
-    """The members without a report, as the leader sees them, or else another member."""
+    """Describe the members that have no report, as seen by the leader or, failing that, by another member."""
     asked = {report.get("member_id") for report in reports.values()}
     witnesses = [report for report in reports.values() if "peers" in report]
     if not witnesses:
@@ -230,7 +230,7 @@ def wait_until_whole(endpoints: Endpoints, timeout: float, deadline: float) -> t
 
 
 def reports_of(endpoints: Endpoints, timeout: float) -> dict[str, dict[str, Any]]:
-    """Ask the members. A silent address of a settings file counts only while the cluster has a member there."""
+    """Fetch all reports, dropping unresponsive addresses from a settings file that no longer belong to a member."""
     reports = ask_all(endpoints.addresses, timeout, endpoints.tls, endpoints.token)
     if endpoints.are_from_settings and any("members" in report for report in reports.values()):
         return {address: report for address, report in reports.items() if "member_id" in report}
@@ -240,28 +240,32 @@ def reports_of(endpoints: Endpoints, timeout: float) -> dict[str, dict[str, Any]
 def ask_all(
     addresses: Sequence[str], timeout: float, tls: ssl.SSLContext | None = None, token: str | None = None
 ) -> dict[str, dict[str, Any]]:
-    """The reports of the members asked and of those they name; {"error": ...} for a member that does not answer."""
+    """Fetch reports from `addresses` and every member that they list. A failed request gives {"error": ...}."""
     reports: dict[str, dict[str, Any]] = {}
-    wanted = list(dict.fromkeys(addresses))
-    told: dict[str, tuple[Group, int]] = {}
+    pending = list(dict.fromkeys(addresses))
+    discovered: dict[str, tuple[Group, int]] = {}
     with ThreadPoolExecutor(AT_A_TIME) as pool:
-        while wanted:
-            reports |= zip(wanted, pool.map(lambda address: ask(address, timeout, tls, token), wanted), strict=True)
-            told = {
+        while pending:
+            reports |= zip(pending, pool.map(lambda address: ask(address, timeout, tls, token), pending), strict=True)
+            discovered = {
                 other["admin"]: (group_of(report), int(id))
                 for report in reports.values()
                 for id, other in report.get("members", {}).items()
                 if other.get("admin")
             }
-            # Only a group's own members know who belongs to it. The settings just lead to the first of them.
+            # Only a group's members know its membership. Use the settings only until one of them answers.
             answering = {group_of(report) for report in reports.values() if "members" in report}
-            told |= {address: one for address, one in listed_admins(reports).items() if one[0] not in answering}
-            for address, (group, id) in told.items():
+            discovered |= {
+                address: member for address, member in listed_admins(reports).items() if member[0] not in answering
+            }
+            for address, (group, id) in discovered.items():
                 if "error" in reports.get(address, {}):
                     reports[address] |= {"member_id": id} | ({} if group is None else {"layout": layout_of(group)})
             known = {(group_of(report), report.get("member_id")) for report in reports.values()}
-            wanted = [address for address, one in told.items() if address not in reports and one not in known]
-    listed = listed_admins(reports).keys() - told.keys() - set(addresses)
+            pending = [
+                address for address, member in discovered.items() if address not in reports and member not in known
+            ]
+    listed = listed_admins(reports).keys() - discovered.keys() - set(addresses)
     kept = (item for item in reports.items() if item[0] not in listed or "error" not in item[1])
     return dict(sorted(kept, key=lambda item: (*position_of(item[1]), item[0])))
 
@@ -271,12 +275,12 @@ def layout_of(group: tuple[str, int]) -> dict[str, Any]:
 
 
 def position_of(report: Mapping[str, Any]) -> tuple[tuple[str, int], int]:
-    """Members are sorted by group, and then by id."""
+    """Return a key that sorts members by group and then by id."""
     return group_of(report) or ("", 0), report.get("member_id", UNKNOWN_ID)
 
 
 def ask(address: str, timeout: float, tls: ssl.SSLContext | None, token: str | None) -> dict[str, Any]:
-    """One member's report, or what went wrong."""
+    """Fetch one member's report, or return a dict with an `error`."""
     from tenure.admin.client import ask_status
     from tenure.errors import TenureError
 
@@ -287,7 +291,7 @@ def ask(address: str, timeout: float, tls: ssl.SSLContext | None, token: str | N
 
 
 def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = True) -> Table:
-    """The members as a table, for `rich`; fewer columns on a narrow terminal."""
+    """Build a `rich` table of the members, with fewer columns unless `wide` is true."""
     from rich import box
     from rich.table import Table
     from rich.text import Text
@@ -304,7 +308,7 @@ def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = 
             cells["group"] = str(group[1])
         if "error" in report:
             cells["state"] = Text("no answer", style="red")
-        elif "applied_index" not in report:  # it was not asked, or is closed
+        elif "applied_index" not in report:  # the member was not queried, or is closed
             cells["state"] = Text(report["state"], style=STYLES.get(report["state"], ""))
         else:
             counters = report.get("counters", {})
@@ -328,7 +332,7 @@ def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = 
 
 
 def cells_of_groups(report: Mapping[str, Any]) -> dict[str, str]:
-    """The cells of a host with several groups: sums of the indexes, the highest term, and the longest lease."""
+    """Return the cells for a multi-group host: summed indexes, the highest term and the longest lease."""
     groups = report["groups"]
     led = sum(group["state"] == "leader" for group in groups)
     return {
@@ -343,19 +347,19 @@ def cells_of_groups(report: Mapping[str, Any]) -> dict[str, str]:
 
 
 def legend(*, wide: bool) -> str:
-    """A line for each column whose name does not explain it."""
+    """Return a legend for the columns that are not self-explanatory."""
     names = [name for name, _, is_always_shown in COLUMNS if wide or is_always_shown]
     return "".join(f" {name:<8} {MEANINGS[name]}\n" for name in names if name in MEANINGS)
 
 
 def reads_of(report: Mapping[str, Any]) -> str:
-    """How a member answers a linearizable read now. Writes wait for a member with a grant."""
+    """Return how a member currently serves linearizable reads. Writes wait for members that hold a grant."""
     if report.get("lease_remaining_ns"):
         return "lease"
     return "grant" if report.get("grant_remaining_ns") else "quorum"
 
 
-# The name, whether its values are numbers, and whether it is shown on a narrow terminal.
+# Each column's name, whether it is numeric, and whether it is shown on a narrow terminal.
 COLUMNS = (
     ("member", False, True),
     ("state", False, True),
@@ -399,7 +403,7 @@ def milliseconds(duration_ns: int) -> str:
 
 
 def short_duration(duration_ns: float | None) -> str:
-    """A latency with three digits and its unit."""
+    """Format a duration with three significant digits and a unit."""
     if duration_ns is None:
         return "-"
     for unit, size in (("s", 1e9), ("ms", 1e6), ("µs", 1e3)):

@@ -1,7 +1,7 @@
-"""The part of `tenure status` for a store whose groups are in processes of their own.
+"""Support in `tenure status` for a store whose groups run in separate processes.
 
-A report of such a member has a `layout`: its group, and for every group the slots, the leader that it sees, and the
-admin addresses of its settings. Each group is a cluster, so its members' ids mean nothing in another.
+Each member's report has a `layout` with its own group, plus every group's slots, observed leader and configured admin
+addresses. Each group is a separate cluster, so member ids are only meaningful within a group.
 """
 
 from __future__ import annotations
@@ -26,21 +26,21 @@ __all__ = [
 ]
 
 Reports: TypeAlias = "dict[str, dict[str, Any]]"  # by admin address
-Group: TypeAlias = "tuple[str, int] | None"  # the store and the group's number; None: a whole store
+Group: TypeAlias = "tuple[str, int] | None"  # the store and group number, or None for an unsplit store
 
 
 def group_of(report: Mapping[str, Any]) -> Group:
-    """Return the group of a member. For one that does not answer, the others have said which it is."""
+    """Return a member's group. For an unresponsive member, this comes from the other members' reports."""
     layout = report.get("layout")
     return None if layout is None else (layout["store"], layout["group"])
 
 
 def by_cluster(reports: Reports) -> dict[Group, Reports]:
     """Split reports by their groups."""
-    found: dict[Group, Reports] = {}
+    clusters: dict[Group, Reports] = {}
     for address, report in reports.items():
-        found.setdefault(group_of(report), {})[address] = report
-    return found
+        clusters.setdefault(group_of(report), {})[address] = report
+    return clusters
 
 
 def described_groups(reports: Reports) -> Iterator[tuple[tuple[str, int], dict[str, Any]]]:
@@ -51,35 +51,37 @@ def described_groups(reports: Reports) -> Iterator[tuple[tuple[str, int], dict[s
 
 
 def listed_admins(reports: Reports) -> dict[str, tuple[Group, int]]:
-    """Return the group and the id for each admin address in the members' settings. Its member may have been removed."""
+    """Map each configured admin address to its group and member id. May include removed members."""
     return {
-        address: (group, int(id)) for group, one in described_groups(reports) for id, address in one["admins"].items()
+        address: (group, int(id))
+        for group, details in described_groups(reports)
+        for id, address in details["admins"].items()
     }
 
 
 def unasked_leaders(reports: Reports) -> dict[Group, int | None]:
     """Return, for each group without any report, the leader that the other groups see."""
     asked = by_cluster(reports)
-    found: dict[Group, int | None] = {}
-    for group, one in described_groups(reports):
+    leaders: dict[Group, int | None] = {}
+    for group, details in described_groups(reports):
         if group not in asked:
-            found[group] = found.get(group) or one["leader"]
-    return found
+            leaders[group] = leaders.get(group) or details["leader"]
+    return leaders
 
 
 def conflict_lines(reports: Reports) -> Iterator[str]:
-    """Yield a sentence for each way in which the members that answer contradict each other."""
+    """Yield a message for each contradiction between the members' reports."""
     counts: dict[str, dict[int, list[int]]] = {}
     identities: dict[tuple[str, int], dict[str, list[int]]] = {}
     for report in reports.values():
         if "groups" in (layout := report.get("layout", {})):
             store, id = layout["store"], report["member_id"]
             counts.setdefault(store, {}).setdefault(len(layout["groups"]), []).append(id)
-            if identity := layout.get("identity"):  # earlier releases name none
+            if identity := layout.get("identity"):  # older releases do not report it
                 identities.setdefault((store, layout["group"]), {}).setdefault(identity, []).append(id)
-    for found in counts.values():
-        if len(found) > 1:
-            listed = "; ".join(f"{count} for {members_named(ids)}" for count, ids in sorted(found.items()))
+    for ids_by_count in counts.values():
+        if len(ids_by_count) > 1:
+            listed = "; ".join(f"{count} for {members_named(ids)}" for count, ids in sorted(ids_by_count.items()))
             yield f"the members' files differ in the number of groups ({listed}): give all members the same file"
     for (_, group), clusters in identities.items():
         if len(clusters) > 1:
@@ -95,13 +97,13 @@ def members_named(ids: list[int]) -> str:
 
 
 def is_one_store(reports: Reports) -> bool:
-    """Whether the members agree on the groups, and none of them sees a cluster that must not run."""
+    """Whether the members agree on the groups, and none reports a second cluster for the same group."""
     notices = (notice["code"] for report in reports.values() for notice in report.get("notices", ()))
     return "group_split" not in notices and not any(conflict_lines(reports))
 
 
 def groups_table(reports: Reports) -> Table | None:
-    """A row for each group, for `rich`; None if the store has one."""
+    """Build a `rich` table with one row per group. Returns None for a single-group store."""
     from rich import box
     from rich.table import Table
     from rich.text import Text

@@ -62,5 +62,9 @@ def summary(made: Upgraded | None) -> str:
     if made is None:
         return "nothing to do"
     content = "the log of a state machine in Python" if made.keys is None else f"{made.keys:,} keys"
-    what = f"member {made.member_id}, {content}, up to entry {made.last_index:,}"
-    return f"can be converted: {what}" if made.kept is None else f"converted: {what}; the old files are in {made.kept}"
+    details = f"member {made.member_id}, {content}, up to entry {made.last_index:,}"
+    return (
+        f"can be converted: {details}"
+        if made.kept is None
+        else f"converted: {details}; the old files are in {made.kept}"
+    )

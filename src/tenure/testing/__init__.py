@@ -17,7 +17,7 @@ _MODULE_OF = {"Cluster": "tenure.testing.cluster", "Sandbox": "tenure.testing._s
 
 
 def __getattr__(name: str) -> Any:
-    """The compiled core is loaded with the first use of a store, not by every run of pytest."""
+    """Import lazily, so that pytest runs that never use a store do not load the compiled core."""
     if name not in _MODULE_OF:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(_MODULE_OF[name]), name)

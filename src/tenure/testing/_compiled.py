@@ -1,4 +1,4 @@
-"""`CompiledBackend`: the sandbox's way to the compiled store, on a clock that a test can move."""
+"""A sandbox backend that runs the compiled store on a clock that tests can advance."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ __all__ = ["CompiledBackend", "CompiledMachine"]
 
 
 class CompiledMachine:
-    """A `Machine` that evaluates requests with the code of a member."""
+    """A `Machine` that evaluates requests with the same code as a real member."""
 
     def __init__(self) -> None:
         self.store = KeyValueMachine()
@@ -66,7 +66,7 @@ class CompiledMachine:
 
 
 class CompiledBackend(GroupBackend[CompiledMachine]):
-    """The compiled store is its replica. A forked child begins with an empty one."""
+    """A backend that uses the compiled store as its replica. A forked child starts with an empty store."""
 
     def __init__(self) -> None:
         super().__init__(PerProcess(lambda: Group(CompiledMachine())).get)

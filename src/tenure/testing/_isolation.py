@@ -1,4 +1,4 @@
-"""The one sandbox of a process. It is made on first use, so that tests without a store load no compiled code."""
+"""Manages the process-wide sandbox. It is created lazily, so that tests without a store load no compiled code."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ def isolate() -> None:
 
 
 def sandbox() -> Sandbox:
-    """Return the sandbox of this process. From the first call on, `tenure.open` and `tenure.connect` return its store.
+    """Return this process's sandbox. After the first call, `tenure.open` and `tenure.connect` return its store.
 
     Raises:
-        InvalidArgument: the process has opened a real store already.
+        InvalidArgument: the process has already opened a real store.
     """
     with making:
         if not made:
@@ -46,13 +46,13 @@ def begin_test() -> None:
     is_in_test = True
     if ownership := sys.modules.get("tenure._api.caching.ownership"):  # tests without a store do not import it
         ownership.forget_owners()
-    for one in made:
-        one.reset()
+    for instance in made:
+        instance.reset()
 
 
 def end_test() -> None:
-    """End what the test has begun."""
+    """Stop the schedules and simulated outages that the test started."""
     global is_in_test
     is_in_test = False
-    for one in made:
-        one._end_test()
+    for instance in made:
+        instance._end_test()

@@ -1,4 +1,4 @@
-"""`DrivenScheduler`: the schedules of a sandbox. No run begins by itself, and each has ended when its cause returns."""
+"""The sandbox's scheduler. Jobs only run when a test triggers them, and finish before the triggering call returns."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ OWN_LOOP = "the job needs this event loop, so waiting for it would hang: await `
 
 @dataclass
 class Declared:
-    """One schedule. `is_lasting`: an import or a fixture of several tests has declared it."""
+    """A declared schedule. It outlives the test (`is_lasting`) if declared at import time or by a shared fixture."""
 
     plan: Plan
     call: Callable[[Run], Any]
@@ -40,16 +40,16 @@ class Declared:
     takes_part: bool = False
 
     def is_active(self) -> bool:
-        """Whether a process would start its runs."""
+        """Whether a real process would run this schedule."""
         return self.takes_part and not (self.loop is not None and self.loop.is_closed())
 
     def needs_callers_loop(self) -> bool:
-        """Whether the calling thread must not wait for it."""
+        """Whether the job runs on the calling thread's event loop, so that blocking on it would deadlock."""
         return self.loop is not None and self.loop is asyncio._get_running_loop()
 
 
 class DrivenScheduler(Scheduler):
-    """A later declaration of a name replaces the earlier one, since each test may start the application again."""
+    """Runs schedules on demand. Redeclaring a name replaces the schedule, as each test may restart the application."""
 
     def __init__(self, backend: Backend) -> None:
         super().__init__(backend, {})
@@ -58,30 +58,30 @@ class DrivenScheduler(Scheduler):
         self._token = 0
 
     def declare(self, plan: Plan, call: Callable[[Run], Any]) -> Declared:
-        """Know a schedule by its name."""
-        known = self.declared.get(plan.name)
-        if known is None or known.plan is not plan:
-            known = self.declared[plan.name] = Declared(plan, call, not self.is_in_test or loading_module() is not None)
-        return known
+        """Register a schedule under its name."""
+        job = self.declared.get(plan.name)
+        if job is None or job.plan is not plan:
+            job = self.declared[plan.name] = Declared(plan, call, not self.is_in_test or loading_module() is not None)
+        return job
 
     def start(self, plan: Plan, call: Callable[[Run], Any], loop: asyncio.AbstractEventLoop | None) -> None:
         """See `Scheduler`."""
-        known = self.declare(plan, call)
-        known.loop, known.takes_part = loop, True
+        job = self.declare(plan, call)
+        job.loop, job.takes_part = loop, True
 
     def stop(self, plan: Plan) -> None:
         """See `Scheduler`."""
-        if (known := self.declared.get(plan.name)) is not None and known.plan is plan:
-            known.takes_part = False
+        if (job := self.declared.get(plan.name)) is not None and job.plan is plan:
+            job.takes_part = False
 
     def end_test(self) -> None:
         """Stop the schedules that the test has declared."""
         self.is_in_test = False
-        for known in self.declared.values():
-            known.takes_part &= known.is_lasting
+        for job in self.declared.values():
+            job.takes_part &= job.is_lasting
 
     def wake(self, name: str, *, for_lifespan: bool = False) -> None:
-        """Make the run that `run_now` has asked for. As in production, its failure does not reach the caller."""
+        """Run a job in response to `run_now`. As in production, a failure is logged instead of raised."""
         known = self.declared[name]
         self.backend.send(commands.delete([known.plan.request_key]), None)
 
@@ -97,7 +97,7 @@ class DrivenScheduler(Scheduler):
             run()
 
     def run(self, known: Declared, due_ms: int) -> Any:
-        """Make one run and record it. Returns the function's result, or raises its exception."""
+        """Run a job once and record the run. Returns the function's result, or raises its exception."""
         if known.needs_callers_loop():
             raise InvalidArgument(OWN_LOOP)
         self._token += 1
@@ -107,7 +107,7 @@ class DrivenScheduler(Scheduler):
             result = known.call(Run(date_of(due_ms, known.plan.zone), 1, record.token, Flag(), Flag()))
             result = finished(result, known.loop) if inspect.isawaitable(result) else result
         except BaseException as error:
-            with contextlib.suppress(Timeout):  # the job's own error says more
+            with contextlib.suppress(Timeout):  # do not mask the job's own error
                 self._write(known, replace(record, state="failed", error=f"{type(error).__name__}: {error}"))
             raise
         self._write(known, replace(record, state="done"))
@@ -118,7 +118,7 @@ class DrivenScheduler(Scheduler):
 
 
 def finished(awaitable: Awaitable[Any], loop: asyncio.AbstractEventLoop | None) -> Any:
-    """Await it on its own loop if that still exists, and otherwise on a new one."""
+    """Run `awaitable` to completion on `loop`, or on a new loop if `loop` is None or closed."""
 
     async def awaited() -> Any:
         return await awaitable

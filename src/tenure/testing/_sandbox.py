@@ -1,4 +1,4 @@
-"""`Sandbox`: the store that a process of tests has in place of its real one, and what a test can do to it."""
+"""`Sandbox`: an in-memory replacement for the application's store, with controls for tests."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ MAX_ADVANCE_S = 100 * 366 * 86_400
 
 
 def new_backend() -> GroupBackend[Any]:
-    """Tests run the code of a member where it is installed."""
+    """Create the sandbox's backend, using the compiled store if it is installed."""
     if not has_compiled_core():
         return PlainBackend(PerProcess(PlainGroup).get)
     from tenure.testing._compiled import CompiledBackend
@@ -53,7 +53,7 @@ class Sandbox:
     Get it from the fixture `tenure_sandbox`, or from `tenure.testing.sandbox()`.
 
     Attributes:
-        store: what every `tenure.open` and `tenure.connect` of this process returns. Its data is in memory.
+        store: the in-memory store that `tenure.open` and `tenure.connect` return in this process.
     """
 
     def __init__(self) -> None:
@@ -65,11 +65,11 @@ class Sandbox:
 
     @property
     def now(self) -> datetime:
-        """The store's date. It runs with the real clock, and `advance` moves it."""
+        """The store's current time. It follows the real clock, plus any time added with `advance`."""
         return datetime.fromtimestamp(clock.wall_ms() / 1000, UTC)
 
     def reset(self) -> None:
-        """Delete all keys and locks, and undo all else that a test has done. The fixtures call it before each test."""
+        """Delete all keys and locks, and undo a test's other changes. The fixtures call this before each test."""
         backend = self._backend
         self._scheduler.end_test()
         backend.outages = clock.shift_ms = 0
@@ -78,70 +78,70 @@ class Sandbox:
         for acquisition in self._held_acquisitions():
             acquisition.lose(None)
             renewals().forget(acquisition)
-        if held := backend.query([b"TENURE.LOCKS"], None):  # they expire; the date does not move
+        if held := backend.query([b"TENURE.LOCKS"], None):  # expire the locks without changing `now`
             backend.group().advance(max(left_ms for _, _, left_ms in held) + 1)
         for database in range(1, DATABASES):
             if commands.outcome(backend.send(encode([b"DBSIZE"], database), None)):
                 backend.send(encode([b"FLUSHDB"], database), None)
         keys = [key for key, _ in ReadView(reads.newest_state(backend, None)).items(b"", None)]
-        if keys:  # not a flush, which would end the application's watches
+        if keys:  # delete instead of flushing, which would end the application's watches
             backend.send(commands.delete(keys), None)
         for feed, first in self._first_states.items():
-            # A field without a default has lost its key, and would keep the value that the last test gave it.
+            # With its key deleted, a field without a default would keep its value from the last test.
             if feed.wait(SETTINGS_S) and feed.state.errors:
                 feed.fall_back_to(first, SETTINGS_S)
         self._scheduler.is_in_test = True
 
     def _remember_settings(self) -> None:
-        """Remember what each settings object shows before its first override or reset."""
+        """Save each settings object's state before its first override or reset."""
         for feed in self._store._background.feeds():
             self._first_states.setdefault(feed, feed.state)
 
     def _end_test(self) -> None:
-        """Fixtures of several tests may be set up or torn down next, so the store must answer."""
+        """Stop the test's schedules and outages, because shared fixtures may need the store next."""
         self._scheduler.end_test()
         self._backend.outages = 0
 
     def override(self, settings: object, /, **values: object) -> None:
-        """Set fields of an object of `store.settings` for the rest of the test: `override(flags, beta=True)`.
+        """Override fields of a settings object for the rest of the test, as in `override(flags, beta=True)`.
 
         Args:
-            settings: what `store.settings` has returned.
-            **values: the new values, by the name of their field.
+            settings: an object returned by `store.settings`.
+            **values: the new values, by field name.
 
         Raises:
-            InvalidArgument: the model has no such field, or rejects the value. Nothing is changed then.
+            InvalidArgument: the model has no such field, or rejects the value. In that case, nothing is changed.
         """
         override(self.store, settings, values, self._remember_settings)
 
     def advance(self, by: Duration) -> None:
-        """Move the store's time forward. TTLs and limits follow, and each run that falls due is made, in order.
+        """Move the store's clock forward. Keys expire, rate limits recover, and jobs run in order as they fall due.
 
-        A job's exception reaches the caller, and the time stays at that run. No run is made during an outage. Locks
-        that are held stay held, since their holders would have renewed them.
+        If a job raises, the exception propagates and the clock is only advanced as far as that run. Jobs do not run
+        during a simulated outage. Held locks do not expire, since their holders would have renewed them.
 
         Args:
             by: seconds or a `timedelta`, from 0 to 100 years.
 
         Raises:
-            InvalidArgument: `by` is out of range, or a blocking call would stop the event loop that a due job needs.
+            InvalidArgument: `by` is out of range, or this call would block the event loop that a due job needs.
         """
         if not 0 <= (seconds := as_seconds("by", by)) <= MAX_ADVANCE_S:
             raise refuse("by", f"expected 0 seconds to 100 years, not {by!r}: the store's time never goes back")
         at_ms = clock.wall_ms()
         end_ms = at_ms + round(seconds * 1000)
         while at_ms < end_ms:
-            active = [one for one in self._scheduler.declared.values() if one.is_active() and not self._backend.outages]
-            due = [(one.plan.timetable(at_ms), one) for one in active]
+            active = [job for job in self._scheduler.declared.values() if job.is_active() and not self._backend.outages]
+            due = [(job.plan.timetable(at_ms), job) for job in active]
             next_ms = min([end_ms, *(due_ms for due_ms, _ in due)])
             self._move(next_ms - at_ms)
             at_ms = next_ms
-            for due_ms, one in due:
+            for due_ms, job in due:
                 if due_ms == at_ms:
-                    self._scheduler.run(one, due_ms)
+                    self._scheduler.run(job, due_ms)
 
     async def advance_async(self, by: Duration) -> None:
-        """Move the store's time forward, in a test on whose event loop jobs run. Due runs are made in order.
+        """Move the store's clock forward and run due jobs in order. Use this if jobs run on the test's event loop.
 
         See `Sandbox.advance`.
         """
@@ -166,25 +166,24 @@ class Sandbox:
         backend.group().advance(by_ms)
 
     def run_job(self, job: str | Schedule[..., Any]) -> Any:
-        """Run a schedule now, and record the run. Returns or raises as its function does.
+        """Run a scheduled job now and record the run. Returns the job's result, or raises its exception.
 
-        In `run_job`, a blocking function runs in the caller's thread, and so inside the test's database transaction.
+        With `run_job`, a synchronous job runs in the calling thread, and so inside the test's database transaction.
 
         Args:
-            job: the schedule's name, or the function that `store.every` has decorated.
+            job: the schedule's name, or the function decorated with `store.every`.
 
         Raises:
-            InvalidArgument: no such schedule is declared, or a blocking call would stop the event loop that the job
-                needs.
+            InvalidArgument: no such schedule is declared, or this call would block the event loop that the job needs.
         """
         name = job._plan.name if isinstance(job, Schedule) else job
-        if (known := self._scheduler.declared.get(name)) is None:
+        if (schedule := self._scheduler.declared.get(name)) is None:
             declared = ", ".join(sorted(self._scheduler.declared)) or "none"
             raise refuse("job", f"no schedule is named {name!r}: import the module that declares it. Known: {declared}")
-        return self._scheduler.run(known, clock.wall_ms())
+        return self._scheduler.run(schedule, clock.wall_ms())
 
     async def run_job_async(self, job: str | Schedule[..., Any]) -> Any:
-        """Run a schedule now, in a test on whose event loop the job runs. Returns or raises as its function does.
+        """Run a scheduled job now, and return its result or raise its exception. Use this for jobs on the test's loop.
 
         See `Sandbox.run_job`.
         """
@@ -192,8 +191,9 @@ class Sandbox:
 
     @contextmanager
     def unavailable(self) -> Iterator[None]:
-        """Simulate an outage, for `with`: calls raise `Timeout` at once and have no effect. Settings keep
-        their values.
+        """Simulate an outage for the duration of a `with` block.
+
+        Store calls raise `Timeout` immediately and have no effect. Settings keep their values.
         """
         self._backend.outages += 1
         try:

@@ -1,4 +1,4 @@
-"""`SandboxStore`: what `tenure.open` returns in a sandbox. Its services follow the sandbox's time."""
+"""The store that `tenure.open` returns in a sandbox. Its services use the sandbox's clock."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ NO_MEMBER = "the store of a sandbox has no `{}`: for real members, use `tenure.t
 
 
 class SandboxServices(Services):
-    """It also knows the schedules that take no part, so that a test can run them by name."""
+    """Services that register every schedule, even one that is not started, so that a test can run it by name."""
 
     def __init__(self, groups: Groups, store: object, scheduler: DrivenScheduler) -> None:
         super().__init__(groups, store)
@@ -45,7 +45,7 @@ class SandboxServices(Services):
 
 
 class SandboxStore(WithoutMember):
-    """Closing it does nothing: an application's shutdown closes the store that the next test needs."""
+    """A store that ignores `close`, because the next test still needs it after the application shuts down."""
 
     _background: SandboxServices
     _no_member = NO_MEMBER
@@ -55,7 +55,7 @@ class SandboxStore(WithoutMember):
         self._background = SandboxServices(self._groups, self, scheduler)
 
     def _limiter_of(self, key: Key) -> None:
-        """Every limit is exact. A limiter would remember windows by the real clock, and from one test to the next."""
+        """Use no local limiter, so limits are exact. A limiter would use the real clock and leak between tests."""
 
     def _end_services(self, timeout_s: float | None = None, caller: Caller | None = None) -> None:
         pass

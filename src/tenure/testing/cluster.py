@@ -1,8 +1,8 @@
 """`Cluster`: several members of one group in this process, with real sockets, logs and disk syncs.
 
-The members behave as in production, with one exception that makes them start quickly: the first member campaigns as
-soon as the others can hear it, without waiting for an election timeout. A leader that is stopped gracefully hands over
-at once. After an abrupt stop, the others wait for their promises to expire, as usual.
+The members behave as in production, except that they start faster: the first member campaigns as soon as it can reach
+the others, without waiting for an election timeout. A leader that is stopped gracefully hands over immediately. After
+an abrupt stop, the others wait for their lease promises to expire, as usual.
 """
 
 from __future__ import annotations
@@ -40,11 +40,11 @@ STAND_AGAIN_S = 0.1
 
 
 class Cluster:
-    """A cluster for tests, with member ids from 1. Use it as a context manager, or call `close`.
+    """An in-process cluster for tests, with member ids starting at 1. Use it as a context manager, or call `close`.
 
     Attributes:
-        directory: where the members keep their logs, each in a folder of its own.
-        addresses: where the members reach each other, by id.
+        directory: the parent of the members' data directories.
+        addresses: the members' peer addresses, by id.
         engines: the running members, by id.
         stores: each running member's key-value store, by id.
         replicas: each running member's `Replicated`, by id, if `machine` is a class with commands.
@@ -60,13 +60,13 @@ class Cluster:
         redis: bool = False,
         groups: int = 1,
     ) -> None:
-        """Start `size` members and wait until one of them leads.
+        """Start `size` members and wait for a leader to be elected.
 
         Args:
             size: the number of members.
             machine: creates each member's state machine, available as `engines[id].state_machine`. It may also be a
                 class for `Replicated`, available as `replicas[id]`.
-            directory: the parent of the members' data directories. None: a temporary one that `close` removes.
+            directory: the parent of the members' data directories. Defaults to a temporary one that `close` removes.
             config: the settings of every member.
             redis: whether to serve Redis clients and `tenure.connect`, at `engines[id].redis_address`.
             groups: the number of groups (`engines[id].groups`). The first member initially leads all of them.
@@ -101,20 +101,20 @@ class Cluster:
             list(pool.map(self.start, self.addresses))
 
     def _found(self) -> None:
-        """Have the first member stand for election at once, and again while the others do not hear it yet."""
+        """Make the first member campaign immediately, and retry until every group has a leader."""
         first = self.engines[1]
         until = monotonic_s() + first.config.call_timeout_s
-        stand_at, pause_s = 0.0, STAND_AGAIN_S
+        campaign_at, pause_s = 0.0, STAND_AGAIN_S
         while waiting := [group for group in first.groups if group.leader is None]:
             now = monotonic_s()
             if now > until:
                 raise Timeout("no member leads")
-            if now >= stand_at:
+            if now >= campaign_at:
                 if any(group.state is State.CANDIDATE for group in waiting):
-                    pause_s *= 2  # a new campaign discards the votes for the last one, which wait for disks
+                    pause_s *= 2  # back off: a new campaign discards votes that are still being written to disk
                 for group in waiting:
                     group._core.call(CAMPAIGN, None, 0, monotonic_ns() + round(STAND_AGAIN_S * 1e9))
-                stand_at = now + pause_s
+                campaign_at = now + pause_s
             time.sleep(POLL_S)
         self.wait_for_leader()
 
@@ -123,16 +123,16 @@ class Cluster:
 
         Args:
             id: the member's id, from 1 to the cluster's size.
-            machine: replaces the cluster's for this start, as in an upgrade.
+            machine: overrides the cluster's `machine` for this start, for example to test an upgrade.
 
         Raises:
             InvalidArgument: the member is already running.
         """
         if id in self.engines:
             raise InvalidArgument(f"id: member {id} is already running", field="id")
-        made: Any = (self._machine if machine is None else machine)()
+        instance: Any = (self._machine if machine is None else machine)()
         engine = NativeEngine(
-            ReplicatedMachine(made) if commands_of(type(made)) else made,
+            ReplicatedMachine(instance) if commands_of(type(instance)) else instance,
             directory=self.directory / str(id),
             cluster_id="test",
             member_id=id,
@@ -149,7 +149,7 @@ class Cluster:
         return engine
 
     def stop(self, id: int, *, graceful: bool = True) -> None:
-        """Stop a member. Its data directory stays.
+        """Stop a member, keeping its data directory.
 
         Args:
             id: the member's id.
@@ -164,13 +164,13 @@ class Cluster:
         engine.close(graceful=graceful)
 
     def wait_for_leader(self, *, timeout: Duration | None = None) -> int:
-        """Wait until a member leads and holds the lease, and return its id.
+        """Wait until there is a leader that holds the lease, and return its id.
 
         Args:
-            timeout: seconds to wait; None: the members' `call_timeout_s`.
+            timeout: seconds to wait. Defaults to the members' `call_timeout_s`.
 
         Raises:
-            Timeout: no member led in time.
+            Timeout: no leader was ready in time.
         """
         limit_s = timeout_seconds(timeout)
         if limit_s is None:
@@ -191,7 +191,7 @@ class Cluster:
 
     @property
     def followers(self) -> list[Store]:
-        """The stores of the members that do not lead."""
+        """The stores of all running members except the leader."""
         leader = self.wait_for_leader()
         return [store for id, store in self.stores.items() if id != leader]
 

@@ -1,4 +1,4 @@
-"""DynamoDB's protocol over tenure's store: applications written for DynamoDB run unmodified.
+"""Serves the DynamoDB API from a tenure store, so that DynamoDB applications run unmodified.
 
     server = serve(store, "127.0.0.1:8000")
     boto3.resource("dynamodb", endpoint_url=server.url)

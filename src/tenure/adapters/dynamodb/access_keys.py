@@ -29,11 +29,11 @@ def read_access_keys(path: str | os.PathLike[str], field: str = "access_keys") -
     """Return the secrets by access key id.
 
     Raises:
-        CredentialsError: the file cannot be read, every user may read it, or it has no such keys.
+        CredentialsError: the file is unreadable, is world-readable, or contains no valid profiles.
     """
     profiles = configparser.ConfigParser(interpolation=None, default_section="")
     try:
-        profiles.read_string(re.sub(r"\r\n?", "\n", read_private(path, field)))  # as the SDKs end lines
+        profiles.read_string(re.sub(r"\r\n?", "\n", read_private(path, field)))  # accept any line ending, like the SDKs
     except configparser.Error as error:
         reason = str(error).splitlines()[0].replace("<string>", str(path))
         raise CredentialsError(f"{field}: {reason}", path=str(path), field=field) from None
@@ -45,20 +45,20 @@ def read_access_keys(path: str | os.PathLike[str], field: str = "access_keys") -
     for profile, pair in zip(profiles.sections(), pairs, strict=True):
         if any(map(AMBIGUOUS.search, pair)):
             logger.warning("%s, profile %s: quotes or a comment count as a part of the key; remove them", path, profile)
-        if any("\n" in one for one in pair):
+        if any("\n" in value for value in pair):
             logger.warning("%s, profile %s: an indented line counts as a part of the key; remove it", path, profile)
     return dict(pairs)
 
 
 class KeyFile:
-    """A file with access keys, read again when it changes. One thread at a time.
+    """An access key file that is reloaded when it changes. Not thread-safe.
 
     Attributes:
         secrets: the secrets by access key id, from the last valid version of the file.
     """
 
     def __init__(self, path: str | os.PathLike[str], field: str = "access_keys") -> None:
-        """Read the file; errors name `field`.
+        """Read the file. `field` is the setting to name in error messages.
 
         Raises:
             CredentialsError: see `read_access_keys`.
@@ -72,7 +72,7 @@ class KeyFile:
 
     def _file_stamp(self) -> tuple[int, int, int] | None:
         try:
-            status = os.stat(self._path)  # noqa: PTH116 - follows the links by which containers exchange files
+            status = os.stat(self._path)  # noqa: PTH116 - follows the symlinks that containers use to swap files
         except OSError:
             return None
         return status.st_mtime_ns, status.st_ino, status.st_size

@@ -33,7 +33,7 @@ class Application:
     """An ASGI application that serves DynamoDB's protocol from a store.
 
     If the server sends ASGI lifespan events, expired items are removed automatically. A mounted application usually
-    gets none; run `upkeep()` as a task then.
+    does not receive them, in which case you must run `upkeep()` as a task.
     """
 
     def __init__(
@@ -44,12 +44,11 @@ class Application:
         region: str = "us-east-1",
         account: str = "000000000000",
     ) -> None:
-        """Prepare the application.
+        """Create the application.
 
         Args:
-            store: where tables and items are kept.
-            keys: secrets by access key id. With them every request must be signed; without them any signature is
-                accepted.
+            store: the store that holds the tables.
+            keys: secrets by access key id. If given, requests must be signed; otherwise any signature is accepted.
             region: the region in ARNs.
             account: the account id in ARNs.
         """
@@ -57,7 +56,7 @@ class Application:
         self._front = Front(Service(self._space, region=region, account=account), Verifier(keys) if keys else None)
 
     async def upkeep(self) -> None:
-        """Remove expired items and records, until cancelled."""
+        """Run background maintenance, such as removing expired items and stream records, until cancelled."""
         await Maintenance(self._space).run()
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
@@ -78,7 +77,7 @@ class Application:
             await write(response, send)
 
     async def _live(self, receive: Receive, send: Send) -> None:
-        """Run the upkeep for the server's lifespan."""
+        """Run `upkeep` from the server's startup to its shutdown."""
         await receive()
         task = asyncio.create_task(self.upkeep())
         await send({"type": "lifespan.startup.complete"})
@@ -90,7 +89,7 @@ class Application:
 
 
 async def read(receive: Receive) -> bytes | None:
-    """The body of a request; None if it is too large."""
+    """Read the request body. Returns None if it is too large."""
     parts: list[bytes] = []
     size = 0
     while True:

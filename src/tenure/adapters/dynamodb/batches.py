@@ -32,7 +32,7 @@ DUPLICATES = "Provided list of item keys contains duplicates"
 
 
 def refuse_duplicates(store_keys: Iterable[bytes], message: str = DUPLICATES) -> None:
-    """Refuse a request that names one item twice."""
+    """Reject a request that names one item twice."""
     seen = list(store_keys)
     if len(set(seen)) != len(seen):
         raise invalid(message)
@@ -42,83 +42,83 @@ def batch_get_item(request: BatchGetItem, _: RequestContext) -> Read:
     """Read items of several tables. Keys that do not fit into the response are returned as unprocessed."""
     if not request.request_items:
         raise invalid("The requestItems parameter is required for BatchGetItem")
-    if sum(len(asked.keys) for asked in request.request_items.values()) > MAX_READS:
+    if sum(len(table_request.keys) for table_request in request.request_items.values()) > MAX_READS:
         raise invalid("Too many items requested for the BatchGetItem call")
-    wanted = {name: clauses.wanted(asked) for name, asked in request.request_items.items()}
-    for asked in request.request_items.values():
-        for key in asked.keys:
+    wanted = {name: clauses.wanted(table_request) for name, table_request in request.request_items.items()}
+    for table_request in request.request_items.values():
+        for key in table_request.keys:
             settle_item(key)
 
     def work(reader: Reader) -> Answer:
         bill = Bill(request.return_consumed_capacity)
         responses: dict[str, list[Any]] = {}
-        left: dict[str, Any] = {}
+        unprocessed: dict[str, Any] = {}
         size = 0
-        for given, asked in request.request_items.items():
-            table = find_table(reader, table_name(given))
-            for key in asked.keys:
+        for given_name, table_request in request.request_items.items():
+            table = find_table(reader, table_name(given_name))
+            for key in table_request.keys:
                 table.check_key(key)
-            store_keys = [table.store_key(key) for key in asked.keys]
+            store_keys = [table.store_key(key) for key in table_request.keys]
             refuse_duplicates(store_keys)
-            found = responses.setdefault(given, [])
-            for at, store_key in enumerate(store_keys):
+            items = responses.setdefault(given_name, [])
+            for index, store_key in enumerate(store_keys):
                 record = reader.get(store_key)
                 bytes_read = 0 if record is None else values.recorded_size(record)
                 if size + bytes_read > ANSWER_BYTES:
-                    left[given] = remaining(asked, at)
+                    unprocessed[given_name] = remaining(table_request, index)
                     break
                 size += bytes_read
-                bill.add(table, read_units(bytes_read, consistent=bool(asked.consistent_read)))
+                bill.add(table, read_units(bytes_read, consistent=bool(table_request.consistent_read)))
                 if record is not None:
-                    branch = wanted[given]
-                    found.append(values.raw(record) if branch is None else project(values.load(record), branch))
-        return bill.on_many({"Responses": responses, "UnprocessedKeys": left})
+                    branch = wanted[given_name]
+                    items.append(values.raw(record) if branch is None else project(values.load(record), branch))
+        return bill.on_many({"Responses": responses, "UnprocessedKeys": unprocessed})
 
-    return Read(work, any(asked.consistent_read for asked in request.request_items.values()))
+    return Read(work, any(table_request.consistent_read for table_request in request.request_items.values()))
 
 
 def remaining(asked: KeysAndAttributes, at: int) -> dict[str, Any]:
-    """The same request for the keys from `at` on."""
-    told: dict[str, Any] = {
+    """Build the UnprocessedKeys entry for the keys from index `at` onwards."""
+    fields: dict[str, Any] = {
         "Keys": asked.keys[at:],
         "ConsistentRead": asked.consistent_read,
         "AttributesToGet": asked.attributes_to_get,
         "ProjectionExpression": asked.projection_expression,
         "ExpressionAttributeNames": asked.expression_attribute_names,
     }
-    return {name: value for name, value in told.items() if value is not None}
+    return {name: value for name, value in fields.items() if value is not None}
 
 
 def batch_write_item(request: BatchWriteItem, context: RequestContext) -> Write:
-    """Puts and deletes without conditions. Here they happen at one instant, which AWS does not promise."""
+    """Apply unconditional puts and deletes. Unlike on AWS, the batch is atomic."""
     if not request.request_items:
         raise invalid("The requestItems parameter is required for BatchWriteItem")
-    for name, several in request.request_items.items():
-        if len(several) > MAX_WRITES:
+    for name, entries in request.request_items.items():
+        if len(entries) > MAX_WRITES:
             raise constrained(
                 "requestItems",
-                f"{{{name}=[{len(several)} requests]}}",
+                f"{{{name}=[{len(entries)} requests]}}",
                 "Map value must satisfy constraint: [Member must have length less than or equal to "
                 f"{MAX_WRITES}, Member must have length greater than or equal to 1]",
             )
     if sum(map(len, request.request_items.values())) > MAX_WRITES:
         raise invalid("Too many items requested for the BatchWriteItem call")
-    writes = [write_of(name, one) for name, several in request.request_items.items() for one in several]
+    writes = [write_of(name, entry) for name, entries in request.request_items.items() for entry in entries]
 
     def work(writer: Writer) -> Answer:
         bill = Bill(request.return_consumed_capacity)
         pending = [write.prepare(writer, know_old=False) for write in writes]
-        refuse_duplicates(one.store_key for one in pending)
-        for one in pending:
-            one.carry_out(writer, context.now)
-            bill.add_write(one.table, one.changed)
+        refuse_duplicates(entry.store_key for entry in pending)
+        for entry in pending:
+            entry.carry_out(writer, context.now)
+            bill.add_write(entry.table, entry.changed)
         return bill.on_many({"UnprocessedItems": {}})
 
     return Write(work)
 
 
 def write_of(name: str, request: WriteRequest) -> ItemWrite:
-    """One entry of a batch."""
+    """Convert a batch entry to a `Put` or a `Delete`."""
     put, delete = request.put_request, request.delete_request
     if put is not None and delete is None:
         return Put(table_name(name), checked_item(put.item))

@@ -18,13 +18,13 @@ WRITE_BYTES = 1024
 
 
 def read_units(size: int, *, consistent: bool) -> float:
-    """The capacity units for reading `size` bytes."""
+    """Return the capacity units for reading `size` bytes."""
     units = max(1, -(-size // READ_BYTES))
     return units if consistent else units / 2
 
 
 def write_units(size: int) -> int:
-    """The capacity units for writing `size` bytes."""
+    """Return the capacity units for writing `size` bytes."""
     return max(1, -(-size // WRITE_BYTES))
 
 
@@ -40,7 +40,7 @@ class Bill:
         self.kinds: dict[str, str] = {}
 
     def add(self, table: Table, units: float, index: Index | None = None, *, write: bool = False) -> None:
-        """Count units of a table or of an index."""
+        """Add capacity units to a table or one of its indexes."""
         self.add_units(table.name, units, index, write=write)
 
     def add_units(self, table: str, units: float, index: Index | None = None, *, write: bool = False) -> None:
@@ -59,7 +59,7 @@ class Bill:
         for index in table.indexes:
             old, new = shown(table, index, changed.old), shown(table, index, changed.new)
             if old != new:
-                sizes = [item_size(one) for one in (old, new) if one is not None]
+                sizes = [item_size(item) for item in (old, new) if item is not None]
                 # An entry whose key changes counts as one deletion and one insertion.
                 moved = (
                     old is not None and new is not None and any(old[name] != new[name] for name in index.key.names())
@@ -72,7 +72,7 @@ class Bill:
         return [self.of_table(name, used) for name, used in self.tables.items()]
 
     def of_table(self, name: str, used: dict[Index | None, float]) -> dict[str, Any]:
-        """A table's entry."""
+        """Build the ConsumedCapacity entry for one table."""
         entry: dict[str, Any] = {"TableName": name, **self.units(name, sum(used.values()))}
         if self.detailed:
             entry["Table"] = self.units(name, used.get(None, 0.0))
@@ -107,7 +107,7 @@ def shown(table: Table, index: Index, item: Item | None) -> Item | None:
 
 
 def projected(table: Table, index: Index, item: Item) -> Item:
-    """The attributes of an item that an index has."""
+    """Return the attributes of an item that are projected into an index."""
     if index.projection == "ALL":
         return item
     names = {*table.key.names(), *index.key.names(), *index.attributes}

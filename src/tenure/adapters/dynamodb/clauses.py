@@ -22,7 +22,7 @@ __all__ = ["condition", "only_one_kind", "projection", "substitutions", "update"
 
 
 def only_one_kind(old: dict[str, Any], new: dict[str, Any]) -> None:
-    """Refuse a request that mixes legacy parameters and expressions."""
+    """Reject a request that mixes legacy parameters and expressions."""
     given_old = [name for name, value in old.items() if value is not None]
     given_new = [name for name, value in new.items() if value is not None]
     if given_old and given_new:

@@ -6,11 +6,11 @@ change of leader. The client token of TransactWriteItems works the same way, but
 
 Responses are grouped by time period, so that a whole period can be dropped.
 
-A response can be as large as an item (`ReturnValues`). The first large ones of a period are stored whole, so that
-members of earlier releases can return them too. Later ones store each attribute separately under a digest of its
-content. A thousand increments of a counter in a large item therefore store the rest of the item once. Above a limit,
-the least recently used attributes are dropped. A retry then still changes nothing, but is told that its response is
-gone.
+With `ReturnValues`, a response can be as large as an item. The first large responses in each period are stored intact,
+so that members running older releases can return them too. Later ones store each attribute separately, keyed by a
+digest of its content, so a thousand increments of a counter in a large item store the rest of the item only once.
+Beyond a size limit, the least recently used attributes are dropped. A retry then still changes nothing, but gets an
+error saying that its response is gone.
 """
 
 from __future__ import annotations
@@ -51,17 +51,17 @@ class Memory(NamedTuple):
     period_s: int
 
     def period(self, now: float) -> int:
-        """The number of the period that an instant is in."""
+        """Return the number of the period that contains `now`."""
         return int(now // self.period_s)
 
     def key(self, period: int, digest: bytes = b"") -> bytes:
-        """The key of a stored response."""
+        """Return the key of a stored response."""
         return self.start + period.to_bytes(PERIOD_BYTES, "big") + digest
 
     def find(self, reader: Reader, now: float, digest: bytes) -> bytes | None:
         """Find a stored response in this period or an adjacent one."""
-        here = self.period(now)
-        for period in (here, here - 1, here + 1):
+        current = self.period(now)
+        for period in (current, current - 1, current + 1):
             answer = reader.get(self.key(period, digest))
             if answer is not None:
                 return answer
@@ -77,7 +77,7 @@ class InParts(Struct, array_like=True):
 
     Attributes:
         rest: the answer without its large attributes.
-        parts: the keys of the large ones, without their period's prefix.
+        parts: the keys of the large attributes, without the period prefix.
     """
 
     rest: dict[str, Any]
@@ -91,7 +91,7 @@ class Parts:
     """
 
     def __init__(self, limit: int = MAX_PARTS_BYTES, whole: int = MAX_WHOLE_BYTES) -> None:
-        """`limit`: the bytes that all parts may take. `whole`: the bytes of a period's responses that are not split."""
+        """`limit` caps the total size of all parts, and `whole` the size of large unsplit responses per period."""
         self.limit = limit
         self.size = 0
         self.sizes: OrderedDict[bytes, int] = OrderedDict()
@@ -102,8 +102,8 @@ class Parts:
         """Whether a response of this size must be split."""
         if size <= SMALL_BYTES:
             return False
-        of, left = self.whole_left
-        if of != period:
+        budget_period, left = self.whole_left
+        if budget_period != period:
             left = self.whole
         if size > left:
             return True
@@ -124,12 +124,12 @@ class Parts:
 
     def surplus(self) -> list[bytes]:
         """Return the parts to delete from the store, and remove them from this list."""
-        found = []
+        evicted = []
         while self.size > self.limit:
             key, size = self.sizes.popitem(last=False)
             self.size -= size
-            found.append(key)
-        return found
+            evicted.append(key)
+        return evicted
 
 
 def answered_once(
@@ -140,15 +140,15 @@ def answered_once(
     surplus: list[bytes] = []  # collected over all attempts, because an aborted attempt drops nothing
 
     def once(writer: Writer) -> bytes:
-        found = INVOCATIONS.find(writer, now, digest)
-        if found is not None:
-            return found if found[:1] != PARTED else put_together(writer, found)
+        stored = INVOCATIONS.find(writer, now, digest)
+        if stored is not None:
+            return stored if stored[:1] != PARTED else put_together(writer, stored)
         answer = work(writer)
-        encoded = kept = ENCODER.encode(answer)
+        encoded = record = ENCODER.encode(answer)
         period = INVOCATIONS.period(now)
         if "Attributes" in answer and parts.needed(period, len(encoded)):
-            kept = taken_apart(writer, period, answer, parts)
-        writer.put(INVOCATIONS.key(period, digest), kept)
+            record = taken_apart(writer, period, answer, parts)
+        writer.put(INVOCATIONS.key(period, digest), record)
         surplus.extend(parts.surplus())
         for key in surplus:
             if key not in parts.sizes:
@@ -159,7 +159,7 @@ def answered_once(
 
 
 def taken_apart(writer: Writer, period: int, answer: Answer, parts: Parts) -> bytes:
-    """Store a large response's parts, and return what goes under its own key."""
+    """Store a large response in parts, and return the record that points to them."""
     small: dict[str, Any] = {}
     large: dict[str, bytes] = {}
     for name, value in answer["Attributes"].items():
@@ -181,10 +181,10 @@ def put_together(reader: Reader, kept: bytes) -> bytes:
     start = INVOCATIONS.start + kept[len(PARTED) : len(PARTED) + PERIOD_BYTES]
 
     def part(digest: bytes) -> bytes:
-        found = reader.get(start + digest)
-        if found is None:
+        content = reader.get(start + digest)
+        if content is None:
             raise ApiError("InternalServerError", "The request was carried out; its answer is gone", status=500)
-        return found
+        return content
 
     whole = msgspec.json.decode(part(kept[len(PARTED) + PERIOD_BYTES :]), type=InParts)
     whole.rest["Attributes"] |= {name: msgspec.Raw(part(digest)) for name, digest in whole.parts.items()}
@@ -197,19 +197,19 @@ def tokened_once(
     """Wrap `work` so that it runs once per client token. A retry is answered with `repeated`.
 
     A client may reuse a token after ten minutes. If the store supports TTLs (`expires`), the token is forgotten then.
-    Otherwise it goes with its period, up to ten minutes later.
+    Otherwise it is deleted with the rest of its period, up to ten minutes later.
     """
     digest = digest_of(token.encode())
     meant = digest_of(content)
     ttl = {"ttl_ms": TOKENS.period_s * 1000} if expires else {}
 
     def once(writer: Writer) -> bytes:
-        before = TOKENS.find(writer, now, digest)
-        if before is None:
+        stored_digest = TOKENS.find(writer, now, digest)
+        if stored_digest is None:
             answer = ENCODER.encode(work(writer))
             writer.put(TOKENS.key(TOKENS.period(now), digest), meant, **ttl)
             return answer
-        if before != meant:
+        if stored_digest != meant:
             raise ApiError(
                 "IdempotentParameterMismatchException",
                 "The request uses the same client token as a previous, but non-identical request. "

@@ -44,17 +44,17 @@ TAG_SYMBOLS = frozenset("+-=._:/@ ")
 
 
 def kinds_of(definitions: Iterable[AttributeDefinition]) -> dict[str, Kind]:
-    """The types of key attributes by their names."""
+    """Map each defined attribute's name to its type."""
     kinds: dict[str, Kind] = {}
-    for one in definitions:
-        if one.attribute_name in kinds:
-            raise invalid(f"{START}Duplicate AttributeName in AttributeDefinitions: {one.attribute_name}")
-        kinds[one.attribute_name] = one.attribute_type
+    for definition in definitions:
+        if definition.attribute_name in kinds:
+            raise invalid(f"{START}Duplicate AttributeName in AttributeDefinitions: {definition.attribute_name}")
+        kinds[definition.attribute_name] = definition.attribute_type
     return kinds
 
 
 def key_names(elements: list[KeyElement]) -> KeyNames:
-    """The attributes of a key schema."""
+    """Validate a key schema and return its attribute names."""
     if elements[0].key_type != "HASH":
         raise invalid("Invalid KeySchema: The first KeySchemaElement is not a HASH key type")
     if len(elements) == 1:
@@ -94,13 +94,13 @@ def check_definitions(kinds: dict[str, Kind], table: KeyNames, indexes: Iterable
 def new_indexes(
     table: KeyNames, local: list[NewIndex] | None, everywhere: list[NewIndex] | None, *, on_demand: bool
 ) -> list[Index]:
-    """The indexes of a new table, still without numbers."""
-    for kind, given, most in (("Local", local, MAX_LOCAL), ("Global", everywhere, MAX_GLOBAL)):
+    """Validate and build the indexes for a new table. The caller assigns their numbers."""
+    for kind, given, limit in (("Local", local, MAX_LOCAL), ("Global", everywhere, MAX_GLOBAL)):
         if given is not None and not given:
             raise invalid(f"{START}List of {kind}SecondaryIndexes is empty")
-        if given is not None and len(given) > most:
-            raise invalid(f"{START}Number of {kind}SecondaryIndexes exceeds per-table limit of {most}")
-    indexes = [new_index(one, everywhere=False, on_demand=on_demand) for one in local or ()]
+        if given is not None and len(given) > limit:
+            raise invalid(f"{START}Number of {kind}SecondaryIndexes exceeds per-table limit of {limit}")
+    indexes = [new_index(spec, everywhere=False, on_demand=on_demand) for spec in local or ()]
     for index in indexes:
         if table.sort is None:
             raise invalid(
@@ -114,7 +114,7 @@ def new_indexes(
                 f"{START}Index KeySchema does not have the same leading hash key as table KeySchema for index: "
                 f"{index.name}. index hash key: {index.key.partition}, table hash key: {table.partition}"
             )
-    indexes += [new_index(one, everywhere=True, on_demand=on_demand) for one in everywhere or ()]
+    indexes += [new_index(spec, everywhere=True, on_demand=on_demand) for spec in everywhere or ()]
     check_together(indexes)
     return indexes
 
@@ -134,7 +134,7 @@ def check_together(indexes: list[Index]) -> None:
 
 
 def new_index(given: NewIndex, *, everywhere: bool, on_demand: bool) -> Index:
-    """One index, still without a number."""
+    """Validate and build one index. The caller assigns its number."""
     if everywhere and on_demand and given.provisioned_throughput is not None:
         raise invalid(
             f"{START}ProvisionedThroughput should not be specified for index: {given.index_name} "
@@ -157,7 +157,7 @@ def new_index(given: NewIndex, *, everywhere: bool, on_demand: bool) -> Index:
 
 
 def check_projection(projection: Projection) -> None:
-    """A projection needs a type, and NonKeyAttributes exactly if that is INCLUDE."""
+    """Check that a projection has a type, and has NonKeyAttributes if and only if the type is INCLUDE."""
     kind, attributes = projection.projection_type, projection.non_key_attributes
     if kind is None:
         raise invalid(f"{START}Unknown ProjectionType: null")
@@ -170,12 +170,12 @@ def check_projection(projection: Projection) -> None:
 
 
 def units_of(throughput: Throughput | None) -> tuple[int, int]:
-    """The provisioned read and write units, or zeros."""
+    """Return the provisioned read and write units, or zeros."""
     return (0, 0) if throughput is None else (throughput.read_capacity_units, throughput.write_capacity_units)
 
 
 def most_requests_of(given: MaxRequests | None, before: tuple[int, int] | None = None) -> tuple[int, int] | None:
-    """The maximum on-demand read and write units. -1: unlimited. None: never set."""
+    """Return the maximum on-demand read and write units (-1 for unlimited), or None if they were never set."""
     if given is None:
         return before
     reads, writes = before or (-1, -1)
@@ -186,7 +186,7 @@ def most_requests_of(given: MaxRequests | None, before: tuple[int, int] | None =
 
 
 def warm_units_of(given: WarmThroughput | None, before: tuple[int, int] | None = None) -> tuple[int, int] | None:
-    """The warm read and write units. None or 0: not set."""
+    """Return the warm read and write units (0 if unset), or None if they were never set."""
     if given is None:
         return before
     reads, writes = before or (0, 0)

@@ -15,17 +15,17 @@ if TYPE_CHECKING:
 
 __all__ = ["arn", "described", "described_as_deleted", "stream_arn"]
 
-COUNTED = 1000  # the most items that are counted while a client waits
+COUNTED = 1000  # maximum number of items to count during a request
 COUNTS = b"N"
 
 
 def arn(table: str, context: RequestContext) -> str:
-    """A table's ARN."""
+    """Return a table's ARN."""
     return f"arn:aws:dynamodb:{context.region}:{context.account}:table/{table}"
 
 
 def stream_arn(table: Table, context: RequestContext) -> str:
-    """The ARN of a table's stream."""
+    """Return the ARN of a table's stream."""
     assert table.stream is not None
     return f"{arn(table.name, context)}/stream/{table.stream.label}"
 
@@ -45,7 +45,7 @@ def counted(reader: Reader, number: int) -> tuple[int, int]:
 def described(reader: Reader, table: Table, context: RequestContext) -> dict[str, Any]:
     """Return the full description of a table."""
     items, size = counted(reader, table.number)
-    told: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "TableName": table.name,
         "TableStatus": "ACTIVE",
         "TableArn": arn(table.name, context),
@@ -59,13 +59,13 @@ def described(reader: Reader, table: Table, context: RequestContext) -> dict[str
         "TableSizeBytes": size,
         "DeletionProtectionEnabled": table.protected,
     }
-    told |= billing(table) | most_requests(table, table.most_requests)
+    fields |= billing(table) | most_requests(table, table.most_requests)
     if table.table_class is not None:
-        told["TableClassSummary"] = {"TableClass": table.table_class}
+        fields["TableClassSummary"] = {"TableClass": table.table_class}
     if table.encrypted:
-        told["SSEDescription"] = {"Status": "ENABLED", "SSEType": "KMS"}
+        fields["SSEDescription"] = {"Status": "ENABLED", "SSEType": "KMS"}
         if table.encryption_key is not None:
-            told["SSEDescription"]["KMSMasterKeyArn"] = table.encryption_key
+            fields["SSEDescription"]["KMSMasterKeyArn"] = table.encryption_key
     for kind, everywhere in (("LocalSecondaryIndexes", False), ("GlobalSecondaryIndexes", True)):
         indexes = [
             described_index(table, index, items, size, context)
@@ -73,13 +73,13 @@ def described(reader: Reader, table: Table, context: RequestContext) -> dict[str
             if index.everywhere is everywhere
         ]
         if indexes:
-            told[kind] = indexes
+            fields[kind] = indexes
     if table.stream is not None:
-        told["LatestStreamArn"] = stream_arn(table, context)
-        told["LatestStreamLabel"] = table.stream.label
+        fields["LatestStreamArn"] = stream_arn(table, context)
+        fields["LatestStreamLabel"] = table.stream.label
         if table.stream.enabled:
-            told["StreamSpecification"] = {"StreamEnabled": True, "StreamViewType": table.stream.view}
-    return told
+            fields["StreamSpecification"] = {"StreamEnabled": True, "StreamViewType": table.stream.view}
+    return fields
 
 
 def described_as_deleted(table: Table, context: RequestContext) -> dict[str, Any]:
@@ -99,7 +99,7 @@ def described_as_deleted(table: Table, context: RequestContext) -> dict[str, Any
 
 def described_index(table: Table, index: Index, items: int, size: int, context: RequestContext) -> dict[str, Any]:
     """Describe one index. It reports the table's size, because its entries hold no items."""
-    told: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "IndexName": index.name,
         "IndexArn": f"{arn(table.name, context)}/index/{index.name}",
         "KeySchema": key_schema(index.key),
@@ -108,15 +108,15 @@ def described_index(table: Table, index: Index, items: int, size: int, context: 
         "IndexSizeBytes": size,
     }
     if index.attributes:
-        told["Projection"]["NonKeyAttributes"] = index.attributes
+        fields["Projection"]["NonKeyAttributes"] = index.attributes
     if index.everywhere:
-        told["IndexStatus"] = "ACTIVE" if index.complete else "CREATING"
+        fields["IndexStatus"] = "ACTIVE" if index.complete else "CREATING"
         if not index.complete:
-            told["Backfilling"] = True
-        told["ProvisionedThroughput"] = throughput(index.units)
-        told["WarmThroughput"] = warm(index.units, index.warm_units)
-        told |= most_requests(table, index.most_requests)
-    return told
+            fields["Backfilling"] = True
+        fields["ProvisionedThroughput"] = throughput(index.units)
+        fields["WarmThroughput"] = warm(index.units, index.warm_units)
+        fields |= most_requests(table, index.most_requests)
+    return fields
 
 
 def key_schema(key: KeyNames) -> list[dict[str, str]]:
@@ -142,7 +142,7 @@ def billing(table: Table) -> dict[str, Any]:
 def most_requests(table: Table, units: tuple[int, int] | None) -> dict[str, Any]:
     """Describe the on-demand throughput limits, if any."""
     names = ("MaxReadRequestUnits", "MaxWriteRequestUnits")
-    limits = {name: most for name, most in zip(names, units or (-1, -1), strict=True) if most >= 0}
+    limits = {name: limit for name, limit in zip(names, units or (-1, -1), strict=True) if limit >= 0}
     return {"OnDemandThroughput": limits} if limits and table.on_demand_since is not None else {}
 
 

@@ -58,21 +58,21 @@ class ApiError(Exception):
 
 
 def invalid(message: str) -> ApiError:
-    """The error for a request that is invalid, in general or for this table."""
+    """Build the error for a request that is invalid, in general or for this table."""
     return ApiError("ValidationException", message)
 
 
 def malformed(message: str) -> ApiError:
-    """The error for a body that is not JSON or has fields of the wrong type."""
+    """Build the error for a body that is not JSON or has fields of the wrong type."""
     return ApiError("SerializationException", message)
 
 
 def not_found(message: str = "Requested resource not found") -> ApiError:
-    """There is no such table."""
+    """Build the error for a missing table or other resource."""
     return ApiError("ResourceNotFoundException", message)
 
 
 def condition_failed(item: Any = None) -> ApiError:
-    """The error for a failed condition. It includes `item` if the client asked for it."""
+    """Build the error for a failed condition. It includes `item` if the client asked for it."""
     members = None if item is None else {"Item": item}
     return ApiError("ConditionalCheckFailedException", "The conditional request failed", members=members)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 __all__ = ["MAX_BODY_BYTES", "Front", "Headers", "Response", "head_too_large", "too_large", "too_much"]
 
-Headers: TypeAlias = "Mapping[bytes, bytes]"  # by their names in lower case
+Headers: TypeAlias = "Mapping[bytes, bytes]"  # keyed by lower-case name
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
 JSON = b"application/x-amz-json-1.0"
@@ -112,7 +112,7 @@ def finished(reply: Reply, headers: Headers) -> Response:
 
 
 def common(headers: Headers) -> list[tuple[bytes, bytes]]:
-    """The headers of every response: a request id and, for a browser, CORS permission."""
+    """Return the headers common to all responses: a request id and, for a browser, CORS headers."""
     fields = [(b"x-amzn-requestid", b"%052X" % getrandbits(208))]
     if b"origin" in headers:
         fields += [(b"access-control-allow-origin", b"*"), (b"access-control-expose-headers", EXPOSED)]
@@ -120,30 +120,30 @@ def common(headers: Headers) -> list[tuple[bytes, bytes]]:
 
 
 def preflight(headers: Headers) -> list[tuple[bytes, bytes]]:
-    """The headers that answer a CORS preflight request."""
+    """Return the headers that answer a CORS preflight request."""
     if b"origin" not in headers:
         return []
     fields = [(b"access-control-max-age", MAX_AGE_S)]
     for name, allowed in ((b"headers", b"headers"), (b"method", b"methods")):
-        asked = headers.get(b"access-control-request-" + name)
-        if asked is not None and asked.isascii() and asked.decode().isprintable():
-            fields.append((b"access-control-allow-" + allowed, asked))
+        requested = headers.get(b"access-control-request-" + name)
+        if requested is not None and requested.isascii() and requested.decode().isprintable():
+            fields.append((b"access-control-allow-" + allowed, requested))
     return fields
 
 
 def too_large() -> Response:
-    """The response to a body over the size limit."""
+    """Build the response to a body over the size limit."""
     error = ApiError("RequestEntityTooLarge", "Request body is too large", status=413)
     return finished(refusal(error), {})
 
 
 def head_too_large(limit_bytes: int) -> Response:
-    """The response to a URL, headers or trailers over the size limit."""
+    """Build the response to a URL, headers or trailers over the size limit."""
     message = f"The URL and the headers of a request have at most {limit_bytes} bytes together: send shorter ones"
     return finished(refusal(ApiError("RequestHeaderSectionTooLarge", message, status=400)), {})
 
 
 def too_much() -> Response:
-    """The response when too many other requests are in progress."""
+    """Build the response when too many other requests are in progress."""
     error = ApiError("ServiceUnavailable", "Too many requests are held", status=503, retry_after_ms=RETRY_AFTER_MS)
     return finished(refusal(error), {})

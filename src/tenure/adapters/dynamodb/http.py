@@ -1,4 +1,4 @@
-"""`Connection`: HTTP/1.1 over one connection of an event loop.
+"""An asyncio protocol that serves HTTP/1.1.
 
 A connection's requests are answered in order. Read-ahead is bounded: reading pauses while one request is being answered
 and another is complete. Answering pauses while the client does not read.
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 __all__ = ["Clients", "Connection"]
 
 MAX_HEAD_BYTES = 64 * 1024
-MAX_HELD_BYTES = 256 * 1024 * 1024  # of all requests that are not answered yet
-MAX_AHEAD = 16  # complete requests that wait
+MAX_HELD_BYTES = 256 * 1024 * 1024  # total for all unanswered requests
+MAX_AHEAD = 16  # maximum pipelined requests queued per connection
 LINGER_S = 2.0
 IDLE_S = 120.0  # also applies to an incomplete request
 
@@ -47,7 +47,7 @@ class Request(NamedTuple):
 
 
 class Clients:
-    """All connections of a server, and how many bytes of bodies they hold."""
+    """Tracks a server's connections and the total size of their buffered request bodies."""
 
     def __init__(self) -> None:
         self.connections: set[Connection] = set()
@@ -64,7 +64,7 @@ class Clients:
 
 
 class Connection(asyncio.Protocol):
-    """One client."""
+    """Serves one client connection."""
 
     def __init__(self, front: Front, clients: Clients) -> None:
         """The connection adds itself to `clients`, and removes itself when it closes."""
@@ -83,7 +83,7 @@ class Connection(asyncio.Protocol):
         self.begin()
 
     def begin(self) -> None:
-        """Expect a new request."""
+        """Reset the parsing state for the next request."""
         self.url = b""
         self.headers: dict[bytes, bytes] = {}
         self.head_bytes = 0
@@ -131,7 +131,7 @@ class Connection(asyncio.Protocol):
         except httptools.HttpParserError:
             if not self.closing:
                 self.refuse(BAD_REQUEST)
-        if self.unreported_bytes > MAX_HEAD_BYTES and not self.closing:  # the parser collects a header without a limit
+        if self.unreported_bytes > MAX_HEAD_BYTES and not self.closing:  # the parser buffers headers without a limit
             self.refuse(head_too_large(MAX_HEAD_BYTES))
 
     def answer_at_once(self, data: bytes) -> bool:
@@ -148,22 +148,22 @@ class Connection(asyncio.Protocol):
     # Callbacks of the parser.
 
     def on_message_begin(self) -> None:
-        """The first byte of a request."""
+        """Note that a request is being received."""
         self.reading = True
 
     def on_url(self, url: bytes) -> None:
-        """A part of the path."""
+        """Buffer a chunk of the URL."""
         self.url += url
         self.count_head(len(url))
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """A header, or a trailer."""
+        """Store a header or trailer."""
         self.headers[name.lower()] = value
         self.unreported_bytes = 0
         self.count_head(len(name) + len(value))
 
     def count_head(self, size: int) -> None:
-        """Refuse the request, and stop the parser, once its URL, headers and trailers are too large."""
+        """Reject the request, and stop the parser, once its URL, headers and trailers are too large."""
         self.head_bytes += size
         if self.head_bytes > MAX_HEAD_BYTES:
             if not self.closing:
@@ -179,7 +179,7 @@ class Connection(asyncio.Protocol):
             self.transport.write(CONTINUE)
 
     def on_body(self, part: bytes) -> None:
-        """A part of the body."""
+        """Buffer a chunk of the body, enforcing the size limits."""
         if self.closing:
             return
         self.unreported_bytes = 0
@@ -191,7 +191,7 @@ class Connection(asyncio.Protocol):
             self.refuse(too_much())
 
     def on_message_complete(self) -> None:
-        """A request is complete."""
+        """Queue the completed request, and answer it if no other is in progress."""
         self.reading = False
         if self.closing:
             return
@@ -277,7 +277,7 @@ class Connection(asyncio.Protocol):
 
 @lru_cache(1)
 def date_of(second: int) -> bytes:
-    """This machine's date as HTTP writes it. SDKs correct their clocks by it when a signature is refused as too old."""
+    """Format an HTTP Date header. SDKs use it to correct their clocks when a signature is rejected as expired."""
     return formatdate(second, usegmt=True).encode()
 
 

@@ -1,7 +1,7 @@
 """Backfills a new index with entries for existing items.
 
-Every write after the index's definition makes its own entries, so it is enough to walk over the table once, in steps,
-and a step that is done twice does no harm.
+Once an index is defined, every write maintains its own entries, so a single pass over the table is enough. The pass
+runs in batches, and repeating a batch is harmless.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
 __all__ = ["STEP", "complete", "enter"]
 
-STEP = 500  # items
-STEP_BYTES = 4 << 20  # the size of the entries that one write creates
+STEP = 500  # items per batch
+STEP_BYTES = 4 << 20  # limit on the size of one batch's entries
 
 
 def enter(writer: Writer, table: Table, after: bytes | None) -> bytes | None:

@@ -49,8 +49,8 @@ def put_item(request: PutItem, context: RequestContext) -> Write:
     item = checked_item(request.item)
     check_returned(request)
     condition = clauses.single_condition(request)
-    tell = request.return_values_on_condition_check_failure == "ALL_OLD"
-    return single(request, context, Put(table_name(request.table_name), item, condition, tell))
+    return_old = request.return_values_on_condition_check_failure == "ALL_OLD"
+    return single(request, context, Put(table_name(request.table_name), item, condition, return_old))
 
 
 def delete_item(request: DeleteItem, context: RequestContext) -> Write:
@@ -58,24 +58,26 @@ def delete_item(request: DeleteItem, context: RequestContext) -> Write:
     key = settle_item(request.key)
     check_returned(request)
     condition = clauses.single_condition(request)
-    tell = request.return_values_on_condition_check_failure == "ALL_OLD"
-    return single(request, context, Delete(table_name(request.table_name), key, condition, tell))
+    return_old = request.return_values_on_condition_check_failure == "ALL_OLD"
+    return single(request, context, Delete(table_name(request.table_name), key, condition, return_old))
 
 
 def update_item(request: UpdateItem, context: RequestContext) -> Write:
     """Change attributes of an item."""
     key = settle_item(request.key)
     update, condition = clauses.update_and_condition(request)
-    tell = request.return_values_on_condition_check_failure == "ALL_OLD"
-    return single(request, context, UpdateWithin(table_name(request.table_name), key, condition, tell, update=update))
+    return_old = request.return_values_on_condition_check_failure == "ALL_OLD"
+    return single(
+        request, context, UpdateWithin(table_name(request.table_name), key, condition, return_old, update=update)
+    )
 
 
 def checked_item(item: object) -> Item:
     """Return a new item in canonical form, and check its size."""
-    settled = settle_item(item)
-    if item_size(settled) > MAX_ITEM_BYTES:
+    canonical = settle_item(item)
+    if item_size(canonical) > MAX_ITEM_BYTES:
         raise invalid("Item size has exceeded the maximum allowed size")
-    return settled
+    return canonical
 
 
 def check_returned(request: SingleWrite) -> None:
@@ -97,7 +99,7 @@ def single(request: SingleWrite, context: RequestContext, write: ItemWrite) -> W
         if wanted != "NONE" and (attributes := returned(wanted, write, pending)):
             answer["Attributes"] = attributes
         if request.return_item_collection_metrics == "SIZE" and any(
-            not one.everywhere for one in pending.table.indexes
+            not index.everywhere for index in pending.table.indexes
         ):
             name = pending.table.key.partition
             answer["ItemCollectionMetrics"] = {
@@ -112,7 +114,7 @@ def single(request: SingleWrite, context: RequestContext, write: ItemWrite) -> W
 
 
 def returned(wanted: str, write: ItemWrite, pending: Pending) -> Item | None:
-    """What ReturnValues asks for."""
+    """Return the attributes that ReturnValues asks for."""
     old, new = pending.changed.old, pending.changed.new
     if wanted == "ALL_OLD":
         return old

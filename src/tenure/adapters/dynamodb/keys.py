@@ -30,7 +30,7 @@ def encoded(kind: str, content: str) -> bytes:
 
 
 def opening(kind: str, content: str) -> bytes:
-    """The common prefix of the encodings of all strings or binaries that begin with this one."""
+    """Encode a string or binary without its terminator, for prefix matching."""
     plain = content.encode() if kind == "S" else a2b_base64(content)
     return plain.replace(ZERO, ESCAPED_ZERO) if ZERO in plain else plain
 
@@ -61,6 +61,6 @@ def hashed(partition: bytes) -> bytes:
 
 
 def after(prefix: bytes) -> bytes | None:
-    """The first key above all that begin with `prefix`; None if there is none."""
+    """Return the first key above all that begin with `prefix`, or None if there is none."""
     kept = prefix.rstrip(b"\xff")
     return kept[:-1] + bytes((kept[-1] + 1,)) if kept else None

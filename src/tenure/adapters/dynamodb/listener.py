@@ -1,6 +1,6 @@
-"""`Listener`: accepts DynamoDB's clients on the running event loop, and leaves the member its descriptors.
+"""Accepts DynamoDB clients on the running event loop, while reserving file descriptors for the member.
 
-The loop's own server shows a connection only after its TLS handshake, which is too late to refuse it.
+asyncio's own server only exposes a connection after its TLS handshake, which is too late to refuse it.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ if TYPE_CHECKING:
 __all__ = ["Listener"]
 
 BACKLOG = 1024
-RETRY_S = 0.05  # without descriptors
+RETRY_S = 0.05  # pause after running out of file descriptors
 
 
 class Listener:
-    """Listens from its construction until `close`."""
+    """A listening socket that accepts clients until it is closed."""
 
     def __init__(
         self, host: str, port: int, protocol: Callable[[], asyncio.Protocol], tls: ssl.SSLContext | None
     ) -> None:
-        """`host` is numeric."""
+        """Start listening. `host` must be an IP address."""
         family, _, _, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
         self._socket = socket.create_server(address, family=family, backlog=BACKLOG)
         self._socket.setblocking(False)
@@ -49,7 +49,7 @@ class Listener:
                 client, _ = self._socket.accept()
             except (BlockingIOError, ConnectionAbortedError):
                 return
-            except OSError:  # the listener stays readable
+            except OSError:  # back off, or the still-readable socket would make the loop spin
                 self._loop.remove_reader(self._socket.fileno())
                 self._loop.call_later(RETRY_S, self._resume)
                 return
@@ -69,7 +69,7 @@ class Listener:
         """Stop listening, and drop the clients that have not finished their handshake."""
         self._loop.remove_reader(self._socket.fileno())
         self._socket.close()
-        await asyncio.sleep(0)  # so that each task owns its socket
+        await asyncio.sleep(0)  # let each task start and take ownership of its socket
         for task in self._starting:
             task.cancel()
         await asyncio.gather(*self._starting, return_exceptions=True)

@@ -1,7 +1,7 @@
 """Background work: clears dropped tables, expires items, backfills indexes and forgets old responses.
 
-The leader does it in small transactions that recheck what they remove, so it is safe even if two members believe that
-they lead. A failure in one table does not delay the others.
+The leader does this work in small transactions that recheck what they remove, so it is safe even if two members believe
+that they are the leader. A failure in one table does not delay the others.
 """
 
 from __future__ import annotations
@@ -36,16 +36,16 @@ Walk: TypeAlias = tuple[int, ...]
 logger = get_logger("tenure.dynamodb")
 
 PAUSE_S = 1.0
-SHORT_PAUSE_S = 0.005  # while there is more to do: clients come first
+SHORT_PAUSE_S = 0.005  # yields to clients while there is more work to do
 COUNT_EVERY_S = 3600.0
 STEP = 200  # records removed by one write
-STEP_BYTES = 4 << 20  # of items that one write expires; a stream stores them again
+STEP_BYTES = 4 << 20  # size of the items expired per write, since a stream stores a copy of each
 COUNT_STEP = 2000  # items counted at a time
 FIVE_YEARS_S = 5 * 366 * 24 * 3600
 
 
 class Count(NamedTuple):
-    """Items and bytes of a table, as far as they are counted."""
+    """The progress of counting a table's items and bytes."""
 
     begun: float
     last: bytes | None = None
@@ -58,7 +58,7 @@ class Maintenance:
     """The background work of one member.
 
     Attributes:
-        streams: what the records of streams take on this member.
+        streams: the memory usage of stream records on this member.
     """
 
     def __init__(
@@ -105,7 +105,7 @@ class Maintenance:
             return False
         except Exception as error:
             if isinstance(error, TenureError) and not isinstance(error, InvalidArgument):
-                raise  # the others would fail, too
+                raise  # the remaining tasks would fail too
             logger.exception("upkeep failed")
             return False
         if then is not None:
@@ -135,7 +135,7 @@ class Maintenance:
         return entering
 
     async def count(self, present: list[Table]) -> bool:
-        """Count some items of tables. Returns whether any are left."""
+        """Count the next batch of items in each table. Returns whether any are left."""
         now = self.clock()
         self.counts = {table.number: self.counts.get(table.number) or Count(now) for table in present}
         counting = False
@@ -152,7 +152,7 @@ class Maintenance:
         return counting
 
     def expire(self, name: str, writer: Writer) -> None:
-        """Delete some of the items whose time has passed."""
+        """Delete a batch of expired items."""
         now = self.clock()
         table = known(writer, name)
         if table is None:
@@ -175,7 +175,7 @@ class Maintenance:
 
 
 def known(reader: Reader, name: str) -> Table | None:
-    """The table of this name, if it is still there."""
+    """Return the named table, or None if it no longer exists."""
     record = reader.get(TABLES + name.encode())
     return None if record is None else description(record)
 
@@ -196,12 +196,12 @@ def expired(reader: Reader, table: Table, now: float) -> Iterator[bytes]:
 
 
 def clear(dropped: bytes, writer: Writer) -> None:
-    """Remove some records of a dropped table or index, and finally its number."""
+    """Delete a batch of a dropped table's or index's records. After the last batch, delete its metadata."""
     start = prefix(int.from_bytes(dropped[len(DROPPED) :], "big"))
-    found = [key for key, _ in islice(few_at_a_time(writer, start, keys.after(start)), STEP)]
-    for key in found:
+    batch = [key for key, _ in islice(few_at_a_time(writer, start, keys.after(start)), STEP)]
+    for key in batch:
         writer.delete(key)
-    if len(found) < STEP:
+    if len(batch) < STEP:
         writer.delete(COUNTS + start)
         writer.delete(dropped)
 
@@ -224,7 +224,7 @@ def enter(name: str, walk: Walk, after: bytes | None, writer: Writer) -> bytes |
 
 
 def count_on(number: int, count: Count, reader: Reader) -> Count:
-    """Count more items of a table."""
+    """Count the next batch of a table's items."""
     start = prefix(number)
     first = start if count.last is None else count.last + b"\x00"
     step = [

@@ -1,6 +1,6 @@
-"""Numbers as DynamoDB has them: decimal, exact to 38 digits, and always written the same way.
+"""DynamoDB numbers: exact decimals with up to 38 digits.
 
-A number travels and is kept as text. `canonical` gives every number one text, so equal numbers are equal strings.
+Numbers are sent and stored as text. `canonical` normalizes that text, so that equal numbers are equal strings.
 """
 
 from __future__ import annotations
@@ -43,22 +43,22 @@ def canonical(text: str) -> str:
 
 @lru_cache(4096)
 def decimal(text: str) -> Decimal:
-    """The value of a canonical text."""
+    """Parse a canonical number."""
     return Decimal(text)
 
 
 def add(one: str, other: str) -> str:
-    """The exact sum of two canonical texts."""
+    """Add two canonical numbers exactly."""
     return calculated(EXACT.add, one, other)
 
 
 def subtract(one: str, other: str) -> str:
-    """The exact difference of two canonical texts."""
+    """Subtract two canonical numbers exactly."""
     return calculated(EXACT.subtract, one, other)
 
 
 def calculated(operation: Callable[[Decimal, Decimal], Decimal], one: str, other: str) -> str:
-    """The exact result of an operation on two canonical texts."""
+    """Apply an operation to two canonical numbers. Raises `ApiError` if the result cannot be stored exactly."""
     try:
         return plain(operation(decimal(one), decimal(other)))
     except Subnormal as error:
@@ -68,7 +68,7 @@ def calculated(operation: Callable[[Decimal, Decimal], Decimal], one: str, other
 
 
 def size(text: str) -> int:
-    """A number's share of an item's size: one byte per two digits on either side of the point, plus one."""
+    """Return a number's size in an item: one byte per two digits on either side of the point, plus one."""
     digits = text.lstrip("-")
     whole, _, fraction = digits.partition(".")
     if not fraction:
@@ -86,7 +86,7 @@ def plain(number: Decimal) -> str:
 
 
 def out_of_range(error: DecimalException) -> ApiError:
-    """The error for a number that the decimal context refuses."""
+    """Build the error for a number that the decimal context refuses."""
     if isinstance(error, Overflow):
         return invalid("Number overflow. Attempting to store a number with magnitude larger than supported range")
     if isinstance(error, Subnormal):

@@ -47,18 +47,18 @@ TYPES = {
     **dict.fromkeys(("CONTAINS", "NOT_CONTAINS", "IN"), SCALARS),
     "BEGINS_WITH": frozenset({"S", "B"}),
 }
-MAX_CONDITIONS = 1000  # of a filter, which tests each item of a page with all of them
+MAX_CONDITIONS = 1000  # per filter, since each condition is evaluated for every item on a page
 START = "One or more parameter values were invalid: "
 
 
 class Values(Substitutions):
-    """Values of old parameters, each with a name that a tree can use."""
+    """Holds the values of legacy parameters under generated placeholder names."""
 
     def __init__(self) -> None:
         super().__init__(None, None)
 
     def placeholder(self, value: Any) -> Placeholder:
-        """Name a value."""
+        """Validate a value and return a new placeholder for it."""
         settle(value)
         name = f":{len(self.values)}"
         self.values[name] = value
@@ -66,25 +66,25 @@ class Values(Substitutions):
 
 
 def condition(conditions: Mapping[str, OldCondition], operator: str | None, values: Values) -> Condition | None:
-    """The tree of a QueryFilter, a ScanFilter or KeyConditions."""
+    """Convert QueryFilter, ScanFilter or KeyConditions to a condition tree."""
     if len(conditions) > MAX_CONDITIONS:
         raise invalid(f"{START}A filter has at most {MAX_CONDITIONS} conditions, and this one has {len(conditions)}")
     return joined(
         [
-            comparison(name, one.comparison_operator, one.attribute_value_list or [], values)
-            for name, one in conditions.items()
+            comparison(name, spec.comparison_operator, spec.attribute_value_list or [], values)
+            for name, spec in conditions.items()
         ],
         operator,
     )
 
 
 def expectation(expected: Mapping[str, Expected], operator: str | None, values: Values) -> Condition | None:
-    """The tree of Expected."""
-    return joined([expected_of(name, one, values) for name, one in expected.items()], operator)
+    """Convert Expected to a condition tree."""
+    return joined([expected_of(name, spec, values) for name, spec in expected.items()], operator)
 
 
 def joined(conditions: list[Condition], operator: str | None) -> Condition | None:
-    """Conditions that must all be true, or one of which must."""
+    """Combine the conditions with AND or OR."""
     if not conditions:
         return None
     if len(conditions) == 1:
@@ -93,7 +93,7 @@ def joined(conditions: list[Condition], operator: str | None) -> Condition | Non
 
 
 def expected_of(name: str, expected: Expected, values: Values) -> Condition:
-    """What is expected of one attribute."""
+    """Convert one attribute's entry in Expected to a condition."""
     path = Path((name,))
     if expected.comparison_operator is not None:
         if expected.exists is not None:
@@ -117,21 +117,21 @@ def expected_of(name: str, expected: Expected, values: Values) -> Condition:
 
 
 def comparison(name: str, operator: str, listed: list[Any], values: Values) -> Condition:
-    """One comparison of an attribute with the values of a list."""
-    written, wanted = COMPARISONS[operator]
-    if (len(listed) != wanted) if wanted is not None else not listed:
+    """Build the condition for a ComparisonOperator and its values."""
+    symbol, arity = COMPARISONS[operator]
+    if (len(listed) != arity) if arity is not None else not listed:
         raise invalid(f"{START}Invalid number of argument(s) for the {operator} ComparisonOperator")
     path = Path((name,))
     operands = [values.placeholder(value) for value in listed]
     check_types(operator, listed)
-    test = Test(written, (path, *operands))
+    test = Test(symbol, (path, *operands))
     if operator == "NOT_CONTAINS":  # false for a missing attribute
         return syntax.All((Test("attribute_exists", (path,)), syntax.Not(test)))
     return test
 
 
 def check_types(operator: str, listed: list[Value]) -> None:
-    """Refuse values whose type the comparison does not accept."""
+    """Reject values whose type the comparison does not accept."""
     kinds = [kind_of(value) for value in listed]
     if len(set(kinds)) > 1:
         raise invalid(f"{START}AttributeValues inside AttributeValueList must be of same type")
@@ -144,21 +144,21 @@ def check_types(operator: str, listed: list[Value]) -> None:
 
 
 def update(updates: Mapping[str, OldUpdate]) -> Update:
-    """The changes of AttributeUpdates."""
+    """Convert AttributeUpdates to an `Update`."""
     values = Values()
     actions: list[Action] = []
     appended: list[tuple[ResolvedPath, Change]] = []
-    for name, one in updates.items():
+    for name, spec in updates.items():
         path = Path((name,))
-        action = one.action or "PUT"
-        if one.value is None:
+        action = spec.action or "PUT"
+        if spec.value is None:
             if action != "DELETE":
                 raise invalid(f"{START}Only DELETE action is allowed when no attribute value is specified")
             actions.append(Action("REMOVE", path))
             continue
-        operand = values.placeholder(one.value)
-        if action == "ADD" and "L" in one.value:
-            appended.append(((name,), appending(one.value)))
+        operand = values.placeholder(spec.value)
+        if action == "ADD" and "L" in spec.value:
+            appended.append(((name,), appending(spec.value)))
         else:
             actions.append(Action("SET" if action == "PUT" else action, path, operand))
     bound = bind(ATTRIBUTE_UPDATES, actions, values)
@@ -166,7 +166,7 @@ def update(updates: Mapping[str, OldUpdate]) -> Update:
 
 
 def appending(value: Value) -> Change:
-    """The legacy ADD on a list, which ADD in an expression does not support."""
+    """Build a change that appends to a list. Only the legacy ADD supports this."""
 
     def make(_: Any, current: Value | None) -> Value:
         if current is None:

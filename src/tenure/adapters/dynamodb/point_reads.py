@@ -25,24 +25,24 @@ def point_reads(space: Space, verifier: Verifier | None) -> PointReads:
 
 
 def accepted(verifier: Verifier) -> Signatures:
-    """The signatures that `verifier` accepts, or the most frequent of them."""
+    """Build the fast path's signature checker, which handles the common cases that `verifier` accepts."""
 
     def signer(authorization: bytes) -> Signer | None:
-        """The client that `authorization` describes; only its signature is to be added."""
+        """Build a signer from an Authorization header with its signature cut off. None if it is not accepted."""
         try:
-            made = signature.parse_authorization(authorization.decode() + UNSIGNED)
+            parsed = signature.parse_authorization(authorization.decode() + UNSIGNED)
         except ApiError:
             return None
-        secret = verifier.secrets.get(made.key)
-        if secret is None or made.signature != UNSIGNED:
+        secret = verifier.secrets.get(parsed.key)
+        if secret is None or parsed.signature != UNSIGNED:
             return None
         return Signer(
-            made.key,
+            parsed.key,
             secret,
-            made.day.encode(),
-            signature.scope_of(made).encode(),
-            tuple(name.encode() for name in made.headers),
-            signature.signing_key(secret, made.day, made.region, made.service),
+            parsed.day.encode(),
+            signature.scope_of(parsed).encode(),
+            tuple(name.encode() for name in parsed.headers),
+            signature.signing_key(secret, parsed.day, parsed.region, parsed.service),
         )
 
     return Signatures(verifier, signer, signed_at, signature.MAX_SKEW_S)

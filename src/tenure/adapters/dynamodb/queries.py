@@ -1,7 +1,7 @@
-"""Query and Scan: a walk over a range of keys, a page at a time.
+"""Query and Scan, which read a range of keys one page at a time.
 
-The page limits count the items and bytes that are *read*, before the filter and the projection. So an empty page need
-not be the last.
+Page limits apply to the items and bytes *read*, before filtering and projection, so an empty page is not necessarily
+the last.
 """
 
 from __future__ import annotations
@@ -42,12 +42,12 @@ OTHER_SEGMENT = "Invalid ExclusiveStartKey. Please use ExclusiveStartKey with co
 
 
 def query(request: Query, _: RequestContext) -> Read:
-    """Items of one partition, in the order of their sort keys."""
+    """Read the items of one partition in sort key order."""
     old = {"KeyConditions": request.key_conditions, "QueryFilter": request.query_filter}
-    asked = Asked(request, old, {"KeyConditionExpression": request.key_condition_expression})
+    parameters = Asked(request, old, {"KeyConditionExpression": request.key_condition_expression})
     which = "KeyConditionExpression"
     if request.key_condition_expression is not None:
-        tests = key_tests(which, parser.condition(which, request.key_condition_expression), asked.given)
+        tests = key_tests(which, parser.condition(which, request.key_condition_expression), parameters.given)
     else:
         given = old_parameters.Values()
         tree = old_parameters.condition(request.key_conditions or {}, None, given)
@@ -58,27 +58,27 @@ def query(request: Query, _: RequestContext) -> Read:
         tests = key_tests("KeyConditions", tree, given)
     if len(tests) > MAX_KEY_TESTS:
         raise invalid(f"Conditions can be of length 1 or {MAX_KEY_TESTS} only")
-    filtered = asked.filter(request.query_filter)
-    asked.given.finish()
+    filtered = parameters.filter(request.query_filter)
+    parameters.given.finish()
 
     def bounds(table: Table, index: Index | None) -> Range:
         names, number = (table.key, table.number) if index is None else (index.key, index.number)
-        found = key_range(which, table, names, number, tests)
+        matching = key_range(which, table, names, number, tests)
         for name in filtered:
             if name in names.names():
                 raise invalid(
                     f"Filter Expression can only contain non-primary key attributes: Primary key attribute: {name}"
                 )
-        return found
+        return matching
 
-    return asked.read(bounds, backwards=request.scan_index_forward is False)
+    return parameters.read(bounds, backwards=request.scan_index_forward is False)
 
 
 def scan(request: Scan, _: RequestContext) -> Read:
-    """Items of a table or of one of its segments; those of one partition stay together, in order."""
-    asked = Asked(request, {"ScanFilter": request.scan_filter}, {})
-    asked.filter(request.scan_filter)
-    asked.given.finish()
+    """Read the items of a table or segment. Items in the same partition stay together, in order."""
+    parameters = Asked(request, {"ScanFilter": request.scan_filter}, {})
+    parameters.filter(request.scan_filter)
+    parameters.given.finish()
     segment, segments = request.segment, request.total_segments
     if (segment is None) != (segments is None):
         missing, given = ("TotalSegments", "Segment") if segments is None else ("Segment", "TotalSegments")
@@ -95,22 +95,22 @@ def scan(request: Scan, _: RequestContext) -> Read:
 
     def bounds(table: Table, index: Index | None) -> Range:
         start = prefix(table.number if index is None else index.number)
-        # Return the first hash of a segment.
+        # The first hash of this segment and of the next.
         first, end = (-(-part * HASHES // segments) for part in (segment, segment + 1))
         return Range(
             start + first.to_bytes(keys.HASH_BYTES, "big"),
             keys.after(start) if end == HASHES else start + end.to_bytes(keys.HASH_BYTES, "big"),
         )
 
-    wrong = OUTSIDE if segments == 1 else f"{OTHER_SEGMENT}. TotalSegments: {segments} Segment: {segment}"
-    return asked.read(bounds, backwards=False, scan=True, outside=wrong)
+    message = OUTSIDE if segments == 1 else f"{OTHER_SEGMENT}. TotalSegments: {segments} Segment: {segment}"
+    return parameters.read(bounds, backwards=False, scan=True, outside=message)
 
 
 class Asked:
     """The validated parameters that Query and Scan have in common."""
 
     def __init__(self, request: Reading, old: dict[str, Any], new: dict[str, str | None]) -> None:
-        """The further arguments are the legacy parameters and expressions that only one of the two has."""
+        """`old` and `new` hold the legacy parameters and the expressions that are specific to Query or Scan."""
         self.request = request
         self.table = table_name(request.table_name)
         # KeyConditions may be combined with any expression except KeyConditionExpression.
@@ -145,7 +145,7 @@ class Asked:
         self.check_select()
 
     def check_select(self) -> None:
-        """Refuse a Select that contradicts the rest."""
+        """Reject a Select that conflicts with the other parameters."""
         select, wanted = self.request.select, self.wanted
         if select == "SPECIFIC_ATTRIBUTES" and wanted is None:
             raise invalid(
@@ -153,8 +153,8 @@ class Asked:
                 "Must specify the AttributesToGet or ProjectionExpression when choosing to get SPECIFIC_ATTRIBUTES"
             )
         if wanted is not None and select not in {None, "SPECIFIC_ATTRIBUTES"}:
-            what = "AttributesToGet" if self.request.attributes_to_get is not None else "ProjectionExpression"
-            raise invalid(f"Cannot specify the {what} when choosing to get {select}")
+            parameter = "AttributesToGet" if self.request.attributes_to_get is not None else "ProjectionExpression"
+            raise invalid(f"Cannot specify the {parameter} when choosing to get {select}")
         if select == "ALL_PROJECTED_ATTRIBUTES" and self.request.index_name is None:
             raise invalid(
                 "One or more parameter values were invalid: "
@@ -198,10 +198,10 @@ class Asked:
                 raise invalid(f"Cannot read from backfilling global secondary index: {index.name}")
             first, end = bounds(table, index)
             if self.start is not None:
-                here = start_position(table, index, self.start, scan=scan)
-                if not first <= here or (end is not None and here >= end):
+                position = start_position(table, index, self.start, scan=scan)
+                if not first <= position or (end is not None and position >= end):
                     raise invalid(f"{START_KEY}: {outside}")
-                first, end = (first, here) if backwards else (here + b"\x00", end)
+                first, end = (first, position) if backwards else (position + b"\x00", end)
             view = View(table, index, self.request.select, self.wanted)
             page = Page(self.request.limit, view, self.predicate, count_only=self.request.select == "COUNT")
             page.fill(found(reader, table, index, Range(first, end), backwards=backwards))
@@ -214,7 +214,7 @@ class Asked:
 
 
 def found(reader: Reader, table: Table, index: Index | None, where: Range, *, backwards: bool) -> Iterator[bytes]:
-    """The records of a range, through an index if there is one."""
+    """Yield the item records in a range of a table or index."""
     for key, record in reader.items(where.first, where.end, backwards=backwards):
         if index is None:
             yield record
@@ -225,7 +225,7 @@ def found(reader: Reader, table: Table, index: Index | None, where: Range, *, ba
 
 
 def start_position(table: Table, index: Index | None, start: Item, *, scan: bool) -> bytes:
-    """The store key at which the previous page ended."""
+    """Return the store key at which the previous page ended."""
     names = {*table.key.names(), *(() if index is None else index.key.names())}
     if start.keys() != names or any(table.kinds[name] not in start[name] for name in names):
         raise invalid(f"{START_KEY}: {MISMATCH}" if scan and index is None else START_KEY)
@@ -245,7 +245,7 @@ class View:
     wanted: Branch[bool] | None
 
     def __post_init__(self) -> None:
-        """Refuse what a global index cannot show."""
+        """Reject a request for attributes that a global index does not project."""
         index = self.index
         if index is None or not index.everywhere or index.projection == "ALL":
             return
@@ -264,7 +264,7 @@ class View:
 
     @property
     def whole(self) -> bool:
-        """Whether items are seen as they are in the table. A local index fetches what it does not have."""
+        """Whether the query sees complete items. A local index can fetch unprojected attributes from the table."""
         index = self.index
         if index is None or index.projection == "ALL":
             return True
@@ -310,7 +310,7 @@ class Page:
                 return
 
     def answer(self) -> Answer:
-        """The page as the client gets it."""
+        """Build the response for this page."""
         answer: Answer = {"Count": self.count, "ScannedCount": self.scanned}
         if not self.count_only:
             answer["Items"] = self.items

@@ -1,4 +1,4 @@
-"""Key conditions as ranges of the store's keys."""
+"""Converts key conditions to ranges of store keys."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class KeyTest(NamedTuple):
 
 
 class Range(NamedTuple):
-    """first <= key < end."""
+    """The keys with first <= key < end."""
 
     first: bytes
     end: bytes | None
@@ -40,26 +40,26 @@ class Range(NamedTuple):
 
 def key_tests(which: str, tree: Condition, given: Substitutions) -> dict[str, KeyTest]:
     """Return the tests of a key condition by attribute name."""
-    found: dict[str, KeyTest] = {}
-    waiting = [tree]
-    while waiting:
-        condition = waiting.pop()
+    tests: dict[str, KeyTest] = {}
+    stack = [tree]
+    while stack:
+        condition = stack.pop()
         if isinstance(condition, syntax.All):
-            waiting.extend(reversed(condition.conditions))
+            stack.extend(reversed(condition.conditions))
             continue
         if not isinstance(condition, syntax.Test) or condition.operator not in ALLOWED:
             operator = condition.operator if isinstance(condition, syntax.Test) else type(condition).__name__
             operator = {"Any": "OR", "Not": "NOT"}.get(operator, operator)
             raise complaint(which, f"Invalid operator used in {which}: {operator}")
         name, test = key_test(which, condition, given)
-        if name in found:
+        if name in tests:
             raise invalid("KeyConditionExpressions must only contain one condition per key")
-        found[name] = test
-    return found
+        tests[name] = test
+    return tests
 
 
 def key_test(which: str, test: syntax.Test, given: Substitutions) -> tuple[str, KeyTest]:
-    """One test, with the attribute on its left side."""
+    """Validate one key test, and normalize it so that the attribute is on the left."""
     operator, operands = test.operator, test.operands
     if not isinstance(operands[0], Path) and operator in MIRRORED:
         operator, operands = MIRRORED[operator], (operands[1], operands[0])
@@ -100,7 +100,7 @@ def key_range(which: str, table: Table, names: KeyNames, number: int, tests: dic
 
 
 def check_value(table: Table, name: str, value: Value, *, sort: bool, whole: bool) -> None:
-    """Refuse a value that no key attribute of this name can have."""
+    """Reject a value that is invalid for the key attribute `name`."""
     if kind_of(value) != table.kinds[name]:
         raise invalid("One or more parameter values were invalid: Condition parameter type does not match schema type")
     ((_, content),) = value.items()

@@ -1,8 +1,8 @@
 """Measures the memory that streams use, and decides which records to drop.
 
-A record is kept for a day, or until all records together exceed their limit. Then the largest stream loses its oldest
-ones, so that a busy table costs a quiet one nothing. Every member reads and measures each record once, so that it can
-report metrics and the next leader already knows the sizes. The leader drops records.
+Records are kept for a day, or until their total size exceeds the limit. The largest stream then loses its oldest
+records, so that a busy table does not affect a quiet one. Every member measures each record once, so that it can report
+metrics and already knows the sizes if it becomes leader. Only the leader drops records.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
 __all__ = ["Records", "Streams", "drop"]
 
 KEPT_S = 24 * 3600
-TREE_BYTES = 64  # what the store adds to a record: its key and its share of the tree
+TREE_BYTES = 64  # storage overhead per record, for its key and tree node
 STEP = 1000  # records that are measured or dropped at a time
 FEW = 32  # records that are read at a time: each may hold two items
 
 
 class Records(NamedTuple):
-    """Some records of a stream: first <= number < end."""
+    """A range of a stream's records, with first <= number < end."""
 
     stream: int
     first: int
@@ -59,10 +59,10 @@ class Sizes:
             del self.sizes[:gone]
             self.first = oldest
         for _ in range(0, STEP, FEW):
-            found = [len(record) + TREE_BYTES for _, record in islice(streams.records(reader, stream, self.end), FEW)]
-            self.sizes.extend(found)
-            self.size += sum(found)
-            if len(found) < FEW:
+            batch = [len(record) + TREE_BYTES for _, record in islice(streams.records(reader, stream, self.end), FEW)]
+            self.sizes.extend(batch)
+            self.size += sum(batch)
+            if len(batch) < FEW:
                 return False
         return True
 
@@ -90,7 +90,7 @@ class Sizes:
 
 
 class Streams:
-    """The records of all streams, as far as they are measured."""
+    """Tracks the measured records of all streams."""
 
     def __init__(self, limit: int) -> None:
         """`limit` is the memory that all records may take, in bytes."""
@@ -99,26 +99,26 @@ class Streams:
 
     @property
     def count(self) -> int:
-        """How many there are."""
-        return sum(len(one.sizes) for one in self.sizes.values())
+        """The number of measured records."""
+        return sum(len(stream.sizes) for stream in self.sizes.values())
 
     @property
     def size(self) -> int:
-        """The bytes that they take."""
-        return sum(one.size for one in self.sizes.values())
+        """The total size of the measured records, in bytes."""
+        return sum(stream.size for stream in self.sizes.values())
 
     def follow(self, present: Iterable[Table], reader: Reader) -> bool:
         """Measure new records in these tables' streams. Returns whether there may be more."""
-        found = [table.stream for table in present if table.stream is not None]
-        self.sizes = {stream.number: self.sizes.get(stream.number) or Sizes() for stream in found}
-        more = [self.sizes[stream.number].follow(reader, stream) for stream in found]
+        current = [table.stream for table in present if table.stream is not None]
+        self.sizes = {stream.number: self.sizes.get(stream.number) or Sizes() for stream in current}
+        more = [self.sizes[stream.number].follow(reader, stream) for stream in current]
         return any(more)
 
     def surplus(self, reader: Reader, now: float) -> Iterator[Records]:
-        """Some of the records that need not be kept any longer."""
-        for stream, one in self.sizes.items():
-            if (end := one.before(now - KEPT_S, reader, stream)) > one.first:
-                yield Records(stream, one.first, end)
+        """Yield the next batches of records to drop because of their age or the size limit."""
+        for stream, sizes in self.sizes.items():
+            if (end := sizes.before(now - KEPT_S, reader, stream)) > sizes.first:
+                yield Records(stream, sizes.first, end)
         if (surplus := self.size - self.limit) > 0:
             stream, largest = max(self.sizes.items(), key=lambda pair: pair[1].size)
             yield Records(stream, largest.first, largest.beyond(surplus))

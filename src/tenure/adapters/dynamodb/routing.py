@@ -1,8 +1,8 @@
-"""`Router`: in a store with several groups, passes a request on to the group that owns its table. One event loop.
+"""Routes each request to the group that owns its table. Must be used from a single event loop.
 
-SDKs know one endpoint and follow no redirection. A table's *prefix*, its name up to the first dot, is hashed like a
-key. A forwarded request keeps its headers, so the owner checks the signature and recognises a retry. One more header
-names the store and the group that the sender means. The receiver checks it, and never passes the request on.
+SDKs use a single endpoint and do not follow redirects. A table's *prefix*, its name up to the first dot, is hashed like
+a key. A forwarded request keeps its headers, so the owner can check the signature and recognise a retry. An extra
+header names the intended store and group. The receiver checks that header, and never forwards the request again.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ __all__ = ["CheckedReads", "Router"]
 
 MARK = b"x-tenure-group"
 OF_THE_CONNECTION = frozenset((b"connection", b"content-length", b"expect", b"transfer-encoding", b"upgrade"))
-PAGE = 100  # of a listing without a limit
+PAGE = 100  # default page size for listings
 SEVERAL_PREFIXES = (
     "This store has several groups, so all tables of a transaction or a batch need the same name up to the first dot, "
     "such as shop.orders and shop.carts. Give them a common prefix, or send separate batches"
@@ -51,8 +51,8 @@ def tables_of(request: Any) -> list[str]:
         case shapes.BatchGetItem() | shapes.BatchWriteItem():
             return list(request.request_items)
         case shapes.TransactGetItems() | shapes.TransactWriteItems():
-            actions = (one for item in request.transact_items for one in msgspec.structs.astuple(item))
-            return [one.table_name for one in actions if one is not None]
+            actions = (action for item in request.transact_items for action in msgspec.structs.astuple(item))
+            return [action.table_name for action in actions if action is not None]
         case shapes.TagResource() | shapes.UntagResource() | shapes.ListTagsOfResource():
             return [request.resource_arn]
         case shapes.DescribeStream() | shapes.GetShardIterator():
@@ -71,12 +71,12 @@ class Router:
 
     Attributes:
         forwarder: the connections to the other groups.
-        own_mark: the line that a request for this group has among its headers.
+        own_mark: the header line that marks a request as forwarded to this group.
     """
 
     def __init__(self, store: str, share: Share, forwarder: Forwarder) -> None:
         self._share, self.forwarder = share, forwarder
-        self._marks = [quote(Share(one, share.groups).cluster_in(store)).encode() for one in range(share.groups)]
+        self._marks = [quote(Share(group, share.groups).cluster_in(store)).encode() for group in range(share.groups)]
         self.own_mark = b"\r\n%b: %b\r\n" % (MARK, self._marks[share.group])
 
     def route(
@@ -87,14 +87,14 @@ class Router:
         here: Callable[[], Reply | Awaitable[Reply]],
         request: Any,
     ) -> Reply | Awaitable[Reply] | None:
-        """Return the reply to a request, or None if this group answers it alone. Raises `ApiError`.
+        """Return the reply to a request, or None if it should be handled locally. Raises `ApiError`.
 
         `request` is the decoded body. `here` returns this group's reply to it.
         """
         if self.forwarder.is_replaced:
             return unavailable(REPLACED)
         prefixes = set(map(prefix_of, tables_of(request)))
-        if len(prefixes) > 1:  # even if their groups are the same, so that no program works by luck
+        if len(prefixes) > 1:  # even within one group, so that programs cannot depend on a lucky hash
             raise invalid(SEVERAL_PREFIXES)
         own = self._share.group
         owner = slot_of(prefixes.pop()) * self._share.groups // SLOTS if prefixes else None
@@ -124,35 +124,35 @@ class Router:
         body: bytes,
         here: Callable[[], Reply | Awaitable[Reply]],
     ) -> Reply:
-        """Merge one page of every group. A listing without one group's tables would look complete, so it fails."""
+        """Merge one page from each group. Fails if any group fails, since a partial listing would look complete."""
 
         async def page_of(group: int) -> Reply:
             reply = here() if group == self._share.group else self._forward(group, path, headers, body)
             return reply if isinstance(reply, Reply) else await reply
 
         replies = await asyncio.gather(*map(page_of, range(self._share.groups)))
-        if failures := [one for one in replies if one.status != 200]:
+        if failures := [response for response in replies if response.status != 200]:
             return failures[0]
-        pages, limit = [msgspec.json.decode(one.body) for one in replies], request.limit or PAGE
+        pages, limit = [msgspec.json.decode(response.body) for response in replies], request.limit or PAGE
         of_tables = isinstance(request, shapes.ListTables)
         field, last = ("TableNames", "LastEvaluatedTableName") if of_tables else ("Streams", "LastEvaluatedStreamArn")
-        found = sorted(
-            (one for page in pages for one in page[field]), key=None if of_tables else itemgetter("TableName")
+        merged = sorted(
+            (entry for page in pages for entry in page[field]), key=None if of_tables else itemgetter("TableName")
         )
-        answer: dict[str, Any] = {field: found[:limit]}
-        if len(found) > limit or any(last in page for page in pages):
-            answer[last] = found[limit - 1] if of_tables else found[limit - 1]["StreamArn"]
+        answer: dict[str, Any] = {field: merged[:limit]}
+        if len(merged) > limit or any(last in page for page in pages):
+            answer[last] = merged[limit - 1] if of_tables else merged[limit - 1]["StreamArn"]
         return Reply(200, msgspec.json.encode(answer))
 
 
 class CheckedReads:
-    """The GetItem fast path, unless the request was meant for another group or store, or the cluster was replaced."""
+    """Wraps the GetItem fast path, and bypasses it for misrouted requests or after the cluster was replaced."""
 
     def __init__(self, reads: PointReads, router: Router) -> None:
         self._answer, self._own_mark, self._forwarder = reads.answer, router.own_mark, router.forwarder
 
     def answer(self, data: bytes) -> bytes | None:
-        """See `PointReads.answer`. It knows only the tables of this group, and leaves all others to the router."""
+        """Try the fast path. It only finds this group's tables, so other requests fall through to the router."""
         if self._forwarder.is_replaced or (MARK in data and self._own_mark not in data):
             return None
         return self._answer(data)

@@ -4,10 +4,10 @@ All keys of a table or index start with a number that is never reused. Dropping 
 `Maintenance` deletes the data later. The keys are:
 
     T name                          a table's description
-    C                               the last number given
-    G number                        a number whose records are to be cleared away
+    C                               the last number allocated
+    G number                        a number whose records are waiting to be deleted
     D number hash partition sort    an item
-    D number hash partition sort + hash partition sort of the item      an entry of an index; its value: where the + is
+    D number hash partition sort + hash partition sort of the item      an index entry; its value is the offset of the +
     N number                        the item and byte counts of a number, for large tables
     A, K time id                    an answer kept for a retry (`deduplication`)
 """
@@ -73,7 +73,7 @@ class KeyNames(Struct, frozen=True):
     sort: str | None = None
 
     def names(self) -> tuple[str, ...]:
-        """The partition key's name, and the sort key's if there is one."""
+        """Return the partition key's name, and the sort key's if there is one."""
         return (self.partition,) if self.sort is None else (self.partition, self.sort)
 
 
@@ -93,7 +93,7 @@ class Index(Struct, frozen=True):
 
 
 class Expiry(Struct, frozen=True):
-    """A table's TTL attribute, and the entries that are sorted by it."""
+    """A table's TTL attribute, and the internal index that sorts items by it."""
 
     attribute: str
     number: int
@@ -137,10 +137,10 @@ class Table(Struct, frozen=True):
     recovery_days: int = 0  # the requested backup retention; no backups are made
 
     def index(self, name: str) -> Index:
-        """The index of this name.
+        """Return the named index.
 
         Raises:
-            ApiError: there is none.
+            ApiError: the table has no such index.
         """
         for index in self.indexes:
             if index.name == name:
@@ -158,11 +158,11 @@ class Table(Struct, frozen=True):
         return position if names.sort is None else position + keys.encoded(*only(item[names.sort]))
 
     def key_of(self, item: Item) -> Item:
-        """The key of an item."""
+        """Return the key of an item."""
         return {name: item[name] for name in self.key.names()}
 
     def check_key(self, key: Item) -> None:
-        """Refuse a key that is not exactly this table's."""
+        """Reject a key that does not match the table's key schema."""
         names = self.key.names()
         if len(key) != len(names):
             raise invalid(MISMATCH)
@@ -172,7 +172,7 @@ class Table(Struct, frozen=True):
         self.check_sizes(key)
 
     def check_item(self, item: Item) -> None:
-        """Refuse an item whose key attributes are missing, or of another type than the keys of table and indexes."""
+        """Reject an item that lacks a primary key attribute, or has an invalid table or index key."""
         for name in self.key.names():
             value = item.get(name)
             if value is None:
@@ -187,10 +187,10 @@ class Table(Struct, frozen=True):
         self.check_index_keys(item)
 
     def check_index_keys(self, item: Item, old: Item | None = None) -> None:
-        """Refuse an item that an index cannot sort.
+        """Reject an item with an invalid index key.
 
-        `old`: the item that an update has changed. AWS also refuses an update that keeps an unsuitable attribute from
-        before the index existed, with a different message.
+        For an update, `old` is the previous item. AWS also rejects an update that keeps an invalid attribute from
+        before the index existed, but with a different message.
         """
         for index in self.indexes:
             for name in index.key.names():
@@ -202,7 +202,7 @@ class Table(Struct, frozen=True):
                     raise invalid(fault if old is None or old.get(name) != value else self.left_alone(name, value))
 
     def index_key_fault(self, index: Index, name: str, value: Value) -> str | None:
-        """Why `index` cannot sort items by this value of the attribute `name`; None: it can."""
+        """Return why `value` is invalid for the index's key attribute `name`, or None if it is valid."""
         ((actual, content),) = value.items()
         if actual != self.kinds[name]:
             return (
@@ -217,7 +217,7 @@ class Table(Struct, frozen=True):
         return size_fault(value, sort=name == index.key.sort)
 
     def left_alone(self, name: str, value: Value) -> str:
-        """AWS's messages for an update that leaves a value in the item that an index cannot sort."""
+        """Return AWS's message for an update that leaves an invalid index key unchanged."""
         ((actual, content),) = value.items()
         if actual != self.kinds[name]:
             return "The update expression attempted to update the secondary index key to unsupported type"
@@ -229,13 +229,13 @@ class Table(Struct, frozen=True):
         )
 
     def check_sizes(self, key: Item) -> None:
-        """Refuse empty and overlong attributes of the table's key."""
+        """Reject empty and overlong attributes of the table's key."""
         self.check_not_empty(key)
         for name in self.key.names():
             check_size(key[name], sort=name == self.key.sort)
 
     def check_not_empty(self, key: Item) -> None:
-        """Refuse empty attributes of the table's key; others may be missing, or of another type."""
+        """Reject empty primary key attributes. Missing or mistyped attributes are ignored."""
         for name in self.key.names():
             if key.get(name, {}).get(kind := self.kinds[name]) == "":
                 raise invalid(
@@ -243,14 +243,14 @@ class Table(Struct, frozen=True):
                 )
 
     def entries(self, item: Item | None, position: bytes, *, former: bool = False) -> dict[bytes, bytes]:
-        """Return the index entries of the item at `position`. An index omits items that it cannot sort.
+        """Return the index entries for the item at `position`. An index omits items without a valid index key.
 
-        `former` adds the entries of earlier releases, which checked only the type, so that they are deleted with the
-        item.
+        With `former`, also return the entries that older releases would have written (they only checked the type), so
+        that those are deleted with the item.
         """
-        found: dict[bytes, bytes] = {}
+        entries: dict[bytes, bytes] = {}
         if item is None:
-            return found
+            return entries
         for index in self.indexes:
             key = [(name, item[name]) for name in index.key.names() if self.kinds[name] in item.get(name, ())]
             if len(key) < len(index.key.names()):
@@ -258,11 +258,11 @@ class Table(Struct, frozen=True):
             if former or all(self.index_key_fault(index, name, value) is None for name, value in key):
                 entry = prefix(index.number) + self.position(index.key, item)
                 if len(entry) <= MAX_OFFSET:
-                    found[entry + position] = len(entry).to_bytes(OFFSET_BYTES, "big")
-        if self.expiry is not None and "N" in (ends := item.get(self.expiry.attribute, {})):
-            entry = prefix(self.expiry.number) + keys.encoded("N", ends["N"])
-            found[entry + position] = len(entry).to_bytes(OFFSET_BYTES, "big")
-        return found
+                    entries[entry + position] = len(entry).to_bytes(OFFSET_BYTES, "big")
+        if self.expiry is not None and "N" in (expiry := item.get(self.expiry.attribute, {})):
+            entry = prefix(self.expiry.number) + keys.encoded("N", expiry["N"])
+            entries[entry + position] = len(entry).to_bytes(OFFSET_BYTES, "big")
+        return entries
 
     def behind(self, entry: bytes, value: bytes) -> bytes:
         """Return the store key of the item that an index entry refers to."""
@@ -270,14 +270,14 @@ class Table(Struct, frozen=True):
 
 
 def check_size(value: Value, *, sort: bool) -> None:
-    """Refuse a key attribute that is too long."""
+    """Reject a key attribute that is too long."""
     fault = size_fault(value, sort=sort)
     if fault is not None:
         raise invalid(fault)
 
 
 def size_fault(value: Value, *, sort: bool) -> str | None:
-    """The message for a key attribute that is too long, or None."""
+    """Return the message for a key attribute that is too long, or None."""
     size = value_size(value)
     if sort and size > MAX_SORT_BYTES:
         return (
@@ -293,7 +293,7 @@ def size_fault(value: Value, *, sort: bool) -> str | None:
 
 
 def only(value: Value) -> tuple[str, str]:
-    """A key attribute's type and content."""
+    """Return a key attribute's type and content."""
     ((kind, content),) = value.items()
     return kind, content
 
@@ -305,10 +305,10 @@ def prefix(number: int) -> bytes:
 
 @lru_cache(1024)
 def table_name(given: str) -> str:
-    """The table that a request means by a name or an ARN.
+    """Validate a table name or ARN, and return the name.
 
     Raises:
-        ApiError: no table can have this name.
+        ApiError: the name is invalid.
     """
     if match := ARN.fullmatch(given):
         given = match[1]
@@ -324,15 +324,15 @@ def table_name(given: str) -> str:
 
 @lru_cache(1024)
 def description(record: bytes) -> Table:
-    """The table that a record describes."""
+    """Decode a table's stored record."""
     return msgspec.json.decode(record, type=Table)
 
 
 def find_table(reader: Reader, name: str, message: str = "Requested resource not found") -> Table:
-    """The table of this name.
+    """Return the named table.
 
     Raises:
-        ApiError: there is none.
+        ApiError: the table does not exist.
     """
     record = reader.get(TABLES + name.encode())
     if record is None:
@@ -346,7 +346,7 @@ def save_table(writer: Writer, table: Table) -> None:
 
 
 def drop_table(writer: Writer, table: Table) -> None:
-    """Forget a table and leave its records to be cleared away."""
+    """Delete a table's description, and schedule its data for deletion."""
     writer.delete(TABLES + table.name.encode())
     drop_number(writer, table.number)
     for index in table.indexes:
@@ -372,11 +372,11 @@ def tables(reader: Reader, after: str = "") -> Iterator[Table]:
 def few_at_a_time(reader: Reader, first: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
     """Yield the pairs with first <= key < end, fetching few at a time because each may be as large as an item."""
     while True:
-        key, found = first, 0
+        key, count = first, 0
         for key, value in islice(reader.items(first, end), FEW):
-            found += 1
+            count += 1
             yield key, value
-        if found < FEW:
+        if count < FEW:
             return
         first = key + b"\x00"
 

@@ -1,6 +1,6 @@
-"""`Server`: DynamoDB's protocol on a port, in a thread and an event loop of its own.
+"""A DynamoDB server with its own thread and event loop.
 
-`serve` returns at once. Requests do not run on the program's own event loop.
+`serve` returns immediately. Requests never run on the application's event loop.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ if TYPE_CHECKING:
 __all__ = ["Server", "serve"]
 
 POLL_S = 1.0
-CLOSING_S = 5.0  # for requests that are being answered
+CLOSING_S = 5.0  # grace period for requests in progress
 
 
 class Server:
-    """A running DynamoDB endpoint, as `serve` returns it. It listens until `close`, or the end of a `with` block."""
+    """A running DynamoDB endpoint, returned by `serve`. Stop it with `close`, or use it as a context manager."""
 
     def __init__(
         self,
@@ -71,7 +71,7 @@ class Server:
 
     @property
     def address(self) -> str:
-        """Where it listens, as "host:port"."""
+        """The listening address, as "host:port"."""
         return format_address(self.host, self.port)
 
     @property
@@ -81,7 +81,7 @@ class Server:
 
     @property
     def counts(self) -> dict[str, int]:
-        """Return the streams' use of the store on this member; empty without `upkeep`."""
+        """The number and total size of stream records on this member. Empty if `upkeep` is disabled."""
         if self._maintenance is None:
             return {}
         streams = self._maintenance.streams
@@ -102,7 +102,7 @@ class Server:
         self.close()
 
     def _call(self, work: Any) -> Any:
-        """Run something on the server's own loop."""
+        """Run a coroutine on the server's loop and wait for its result."""
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(CLOSING_S * 2)
 
     async def _listen(self, port: int) -> int:
@@ -128,19 +128,19 @@ class Server:
         await self._listener.close()
         for job in self._tasks:
             job.cancel()
-        under_way = [one.answering for one in self._clients.connections if one.answering is not None]
+        pending = [client.answering for client in self._clients.connections if client.answering is not None]
         for connection in list(self._clients.connections):
             connection.finish()
-        if under_way:
-            _, late = await asyncio.wait(under_way, timeout=CLOSING_S)
+        if pending:
+            _, late = await asyncio.wait(pending, timeout=CLOSING_S)
             for task in late:
                 task.cancel()
         if self._front.router is not None:
             self._front.router.forwarder.close()
-        await asyncio.sleep(0)  # the transports' last callbacks
+        await asyncio.sleep(0)  # let the transports run their final callbacks
 
     def _end(self) -> None:
-        """End the thread and its loop."""
+        """Stop the event loop and its thread."""
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(CLOSING_S)
         if not self._thread.is_alive():
@@ -171,19 +171,19 @@ def serve(
     """Serve DynamoDB's protocol from `store` on a background thread.
 
     Args:
-        store: where tables and items are kept.
-        address: "host:port" to listen on; port 0 takes a free one, see `Server.address`.
-        keys: secrets by access key id. With them every request must be signed; without them any signature is accepted.
-        keys_file: a file to use instead of `keys`, like `~/.aws/credentials`; it is read again when it changes.
-        tls: for HTTPS.
+        store: the store that holds the tables.
+        address: "host:port" to listen on. Port 0 picks a free port, available in `Server.address`.
+        keys: secrets by access key id. If given, requests must be signed; otherwise any signature is accepted.
+        keys_file: a file in the format of `~/.aws/credentials` to use instead of `keys`. Reloaded when it changes.
+        tls: the context for HTTPS, or None for plain HTTP.
         region: the region in ARNs.
         account: the account id in ARNs.
         insecure: listen on addresses other than loopback even if `keys` or `tls` are missing.
-        upkeep: also remove what has expired; one member at a time does so.
+        upkeep: whether to run background maintenance, such as removing expired items. The leader does this work.
 
     Raises:
         InvalidArgument: the address is invalid, or other machines can reach it and `keys` or `tls` is missing.
-        AddressUnavailable: it cannot be listened on.
+        AddressUnavailable: the server cannot listen on the address.
         CredentialsError: `keys_file` cannot be used.
     """
     return start_server(
@@ -211,7 +211,7 @@ def start_server(
     router: Router | None = None,
     **names: str,
 ) -> Server:
-    """`serve`, also for one group of a larger store. `names` are the region and the account."""
+    """Implement `serve`, with an optional `router` for a multi-group store. `names` holds the region and account."""
     key_file = None if keys_file is None else KeyFile(keys_file, "dynamodb_keys_file")
     if key_file is not None:
         keys = key_file.secrets

@@ -71,7 +71,7 @@ class OldUpdate(Shape):
 
 
 class GetItem(Shape):
-    """One item."""
+    """Reads one item."""
 
     table_name: TableName
     key: Attributes
@@ -83,7 +83,7 @@ class GetItem(Shape):
 
 
 class Conditional(Shape):
-    """What PutItem, UpdateItem and DeleteItem have in common."""
+    """The fields shared by all conditional writes."""
 
     table_name: TableName
     condition_expression: str | None = None
@@ -115,7 +115,7 @@ class DeleteItem(SingleWrite, kw_only=True):
 
 
 class UpdateItem(SingleWrite, kw_only=True):
-    """Changes within an item."""
+    """Updates an item's attributes."""
 
     key: Attributes
     update_expression: str | None = None
@@ -123,7 +123,7 @@ class UpdateItem(SingleWrite, kw_only=True):
 
 
 class Reading(Shape):
-    """What Query and Scan have in common."""
+    """The fields shared by Query and Scan."""
 
     table_name: TableName
     index_name: IndexName | None = None
@@ -141,7 +141,7 @@ class Reading(Shape):
 
 
 class Query(Reading):
-    """Items of one partition."""
+    """Reads items from one partition."""
 
     key_condition_expression: str | None = None
     key_conditions: dict[str, OldCondition] | None = None
@@ -150,7 +150,7 @@ class Query(Reading):
 
 
 class Scan(Reading):
-    """Items of a table."""
+    """Reads items from a whole table or index."""
 
     scan_filter: dict[str, OldCondition] | None = None
     segment: Annotated[int, Meta(ge=0, le=999_999)] | None = None
@@ -158,7 +158,7 @@ class Scan(Reading):
 
 
 class KeysAndAttributes(Shape):
-    """Items of one table that a batch asks for."""
+    """The items to read from one table in a batch."""
 
     keys: Annotated[list[Attributes], Meta(min_length=1, max_length=100)]
     attributes_to_get: Annotated[list[str], Meta(min_length=1)] | None = None
@@ -168,14 +168,14 @@ class KeysAndAttributes(Shape):
 
 
 class BatchGetItem(Shape):
-    """Items of several tables."""
+    """Reads items from several tables."""
 
     request_items: dict[str, KeysAndAttributes]
     return_consumed_capacity: Capacity = None
 
 
 class PutRequest(Shape):
-    """A new item of a batch."""
+    """A put in a batch."""
 
     item: Attributes
 
@@ -202,7 +202,7 @@ class BatchWriteItem(Shape):
 
 
 class TransactPut(Conditional, kw_only=True):
-    """A new item of a transaction."""
+    """A put in a transaction."""
 
     item: Attributes
 
@@ -214,7 +214,7 @@ class TransactDelete(Conditional, kw_only=True):
 
 
 class TransactUpdate(Conditional, kw_only=True):
-    """Changes within an item, in a transaction."""
+    """An update in a transaction."""
 
     key: Attributes
     update_expression: str
@@ -224,7 +224,7 @@ class TransactCheck(Conditional, kw_only=True):
     """A condition on an item that the transaction leaves as it is."""
 
     key: Attributes
-    condition_expression: str  # here it must be given
+    condition_expression: str  # required here
 
 
 class TransactWriteItem(Shape):
@@ -237,7 +237,7 @@ class TransactWriteItem(Shape):
 
 
 class TransactWriteItems(Shape):
-    """Changes that happen together or not at all."""
+    """Applies several writes atomically."""
 
     transact_items: Annotated[list[TransactWriteItem], Meta(min_length=1, max_length=100)]
     client_request_token: Annotated[str, Meta(min_length=1, max_length=36)] | None = None
@@ -246,7 +246,7 @@ class TransactWriteItems(Shape):
 
 
 class TransactGet(Shape):
-    """One item of several that are read at one instant."""
+    """A read in a transaction."""
 
     table_name: TableName
     key: Attributes
@@ -261,7 +261,7 @@ class TransactGetItem(Shape):
 
 
 class TransactGetItems(Shape):
-    """Items as they are at one instant."""
+    """Reads several items atomically."""
 
     transact_items: Annotated[list[TransactGetItem], Meta(min_length=1, max_length=100)]
     return_consumed_capacity: Capacity = None
@@ -275,7 +275,7 @@ class AttributeDefinition(Shape):
 
 
 class KeyElement(Shape):
-    """A key attribute's part in a key."""
+    """A key attribute and its role: partition key or sort key."""
 
     attribute_name: Annotated[str, Meta(min_length=1, max_length=255)]
     key_type: Literal["HASH", "RANGE"]
@@ -301,7 +301,7 @@ class Throughput(Shape):
 
 
 class MaxRequests(Shape):
-    """The maximum on-demand units per second; -1: unlimited."""
+    """The maximum on-demand units per second, or -1 for unlimited."""
 
     max_read_request_units: Annotated[int, Meta(ge=-1)] | None = None
     max_write_request_units: Annotated[int, Meta(ge=-1)] | None = None
@@ -315,7 +315,7 @@ class WarmThroughput(Shape):
 
 
 class NewIndex(Shape):
-    """A secondary index to be made."""
+    """A secondary index to create."""
 
     index_name: IndexName
     key_schema: KeySchema
@@ -348,7 +348,7 @@ class Encryption(Shape):
 
 
 class TableSettings(Shape):
-    """What CreateTable and UpdateTable have in common, except for the table's keys and indexes."""
+    """The fields shared by CreateTable and UpdateTable, other than keys and indexes."""
 
     table_name: TableName
     billing_mode: Billing = None
@@ -359,7 +359,7 @@ class TableSettings(Shape):
     table_class: Literal["STANDARD", "STANDARD_INFREQUENT_ACCESS"] | None = None
     deletion_protection_enabled: bool | None = None
     sse_specification: Encryption | None = field(default=None, name="SSESpecification")
-    # These fields are refused by name unless they are empty.
+    # Unsupported features. They are declared so that the error can name them.
     resource_policy: Any = None
     replica_updates: Any = None
     global_table_witness_updates: Any = None
@@ -367,7 +367,7 @@ class TableSettings(Shape):
 
 
 class CreateTable(TableSettings, kw_only=True):
-    """A new table."""
+    """Creates a table."""
 
     attribute_definitions: list[AttributeDefinition]
     key_schema: KeySchema
@@ -400,7 +400,7 @@ class IndexUpdate(Shape):
 
 
 class UpdateTable(TableSettings):
-    """Changes of a table."""
+    """Changes a table's settings or indexes."""
 
     attribute_definitions: list[AttributeDefinition] | None = None
     global_secondary_index_updates: list[IndexUpdate] | None = None
@@ -413,7 +413,7 @@ class OfTable(Shape):
 
 
 class Recovery(Shape):
-    """Whether a table can be restored as it was at any instant of the last days."""
+    """A table's point-in-time recovery setting."""
 
     point_in_time_recovery_enabled: bool
     recovery_period_in_days: Annotated[int, Meta(ge=1, le=35)] | None = None
@@ -427,7 +427,7 @@ class UpdateContinuousBackups(Shape):
 
 
 class ListTables(Shape):
-    """Names of tables."""
+    """Lists table names."""
 
     exclusive_start_table_name: TableName | None = None
     limit: Annotated[int, Meta(ge=1, le=100)] | None = None
@@ -469,7 +469,7 @@ class ListTagsOfResource(Shape):
 
 
 class ListStreams(Shape):
-    """The streams of all tables, or of one."""
+    """Lists the streams of one table or of all tables."""
 
     table_name: TableName | None = None
     limit: Annotated[int, Meta(ge=1, le=100)] | None = None
@@ -477,7 +477,7 @@ class ListStreams(Shape):
 
 
 class DescribeStream(Shape):
-    """One stream."""
+    """Describes a stream."""
 
     stream_arn: str
     limit: Annotated[int, Meta(ge=1, le=100)] | None = None
@@ -485,7 +485,7 @@ class DescribeStream(Shape):
 
 
 class GetShardIterator(Shape):
-    """Where to begin to read a stream."""
+    """Requests an iterator at a position in a stream."""
 
     stream_arn: str
     shard_id: str
@@ -523,7 +523,7 @@ RANGE = re.compile(r"Expected `int` ([<>]=) (-?\d+)(?: - at `\$(.*)`)?")
 PATTERN = re.compile(r"Expected `str` matching regex '(.*)'(?: - at `\$(.*)`)?")
 BOUNDS = {"<=": "less than or equal to", ">=": "greater than or equal to"}
 STEP = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")  # a field, a list index, or any map entry
-MAX_SHOWN = 1000  # characters of a value in a message
+MAX_SHOWN = 1000  # longer values are truncated in messages
 
 
 def decode(body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
@@ -544,18 +544,18 @@ def decode(body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
 
 
 def check_entries(body: bytes) -> None:
-    """Refuse a large request with too many entries, much faster than decoding them would.
+    """Reject a large request with too many entries, much faster than decoding them would.
 
     Raises:
-        ApiError: there are more than any operation takes.
+        ApiError: the request has more entries than any operation allows.
     """
-    found = decode(body, ENTRIES)
-    if len(found.transact_items) + sum(map(len, found.request_items.values())) > MAX_ENTRIES:
+    entries = decode(body, ENTRIES)
+    if len(entries.transact_items) + sum(map(len, entries.request_items.values())) > MAX_ENTRIES:
         raise invalid("Too many items requested")
 
 
 def explained(problem: str, body: bytes) -> ApiError:
-    """The error for a field with a wrong type or value."""
+    """Build the error for a field with a wrong type or value."""
     if match := MISSING.fullmatch(problem):
         return violated(
             body, f"{match[2] or ''}.{match[1]}", "Member must not be null", lambda value: value is not None
@@ -596,40 +596,40 @@ def explained(problem: str, body: bytes) -> ApiError:
 
 
 def within(sign: str, bound: int, measure: Callable[[Any], int], value: Any) -> bool:
-    """Whether a value, or its length, is within a bound of the model; null always is."""
+    """Whether a value, or its length, satisfies a bound. Null always does."""
     return value is None or (measure(value) <= bound if sign == "<=" else measure(value) >= bound)
 
 
 @lru_cache
 def enumerated(member: str) -> tuple[str, ...]:
-    """The values that members of this name may have."""
-    waiting = Shape.__subclasses__()
-    while waiting:
-        shape = waiting.pop()
-        waiting += shape.__subclasses__()
-        for one in fields(shape):
-            if one.encode_name == member:
-                for kind in (one.type, *get_args(one.type)):
+    """Return the allowed values of the enum field named `member`."""
+    stack = Shape.__subclasses__()
+    while stack:
+        shape = stack.pop()
+        stack += shape.__subclasses__()
+        for info in fields(shape):
+            if info.encode_name == member:
+                for kind in (info.type, *get_args(info.type)):
                     if get_origin(kind) is Literal:
                         return get_args(kind)
     return ()
 
 
 def violated(body: bytes, path: str | None, constraint: str, holds: Callable[[Any], bool]) -> ApiError:
-    """The error for a field that violates a constraint. Its value is looked up in the request.
+    """Build the error for a field that violates a constraint. Its value is looked up in the request.
 
-    `path` is the field's path as msgspec writes it: without keys of maps.
+    `path` is in msgspec's notation, which omits map keys.
     """
     steps = STEP.findall(path or "")
-    found = (".".join(camel(name) for name, _ in steps if name), None)
+    culprit = (".".join(camel(name) for name, _ in steps if name), None)
     # Anything may follow the field: invalid JSON, too much nesting, or the same field again with another type.
     with suppress(msgspec.DecodeError, RecursionError, AttributeError, LookupError, TypeError, ValueError):
-        found = next((one for one in values_at(msgspec.json.decode(body), steps) if not holds(one[1])), found)
-    return constrained(*found, constraint)
+        culprit = next((pair for pair in values_at(msgspec.json.decode(body), steps) if not holds(pair[1])), culprit)
+    return constrained(*culprit, constraint)
 
 
 def values_at(content: Any, steps: list[tuple[str, str]], *before: str) -> Iterator[tuple[str, Any]]:
-    """Yield each value at a path, with the path as AWS writes it. A path into a map has several."""
+    """Yield each value at a path, with its path in AWS's notation. A path through a map can match several."""
     if not steps:
         yield ".".join(before), content
         return
@@ -644,12 +644,12 @@ def values_at(content: Any, steps: list[tuple[str, str]], *before: str) -> Itera
 
 
 def camel(name: str) -> str:
-    """A member's name as AWS writes it in messages."""
+    """Convert a field name to the camelCase that AWS uses in messages."""
     return name[:1].lower() + name[1:]
 
 
 def constrained(where: str, value: Any, constraint: str) -> ApiError:
-    """The error for a member whose value does not satisfy a constraint of the model."""
+    """Build AWS's error for a field value that violates a constraint."""
     text = value if isinstance(value, str) else msgspec.json.encode(value).decode()
     if len(text) > MAX_SHOWN:
         text = text[:MAX_SHOWN] + "..."

@@ -40,17 +40,17 @@ class Authorization(NamedTuple):
 
 
 class Verifier:
-    """Knows the secrets of some access keys."""
+    """Verifies request signatures against a set of access keys."""
 
     def __init__(self, secrets: Mapping[str, str]) -> None:
         """`secrets` maps access key ids to secrets. Several keys allow rotating them one at a time."""
         self.secrets = dict(secrets)
 
     def verify(self, method: str, path: str, headers: Mapping[bytes, bytes], body: bytes, now: float) -> None:
-        """Refuse a request without a recent signature by a known key. Header names are in lower case.
+        """Reject a request without a recent signature by a known key. Header names are in lower case.
 
         Raises:
-            ApiError: under the name by which SDKs know it.
+            ApiError: the signature is missing or invalid. The error has the name that SDKs expect.
         """
         authorization = parse_authorization(said(headers, "authorization"))
         stamp = said(headers, "x-amz-date")
@@ -80,7 +80,7 @@ def said(headers: Mapping[bytes, bytes], name: str) -> str:
 
 
 def parse_authorization(header: str) -> Authorization:
-    """The parts of an Authorization header."""
+    """Parse an Authorization header."""
     if not header:
         raise ApiError("MissingAuthenticationTokenException", "Request is missing Authentication Token")
     algorithm, _, rest = header.strip().partition(" ")
@@ -109,7 +109,7 @@ def scope_of(authorization: Authorization) -> str:
 
 
 def signed_at(stamp: str) -> float:
-    """The Unix time that X-Amz-Date means."""
+    """Parse X-Amz-Date as Unix time."""
     try:
         return datetime.strptime(stamp, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC).timestamp()
     except ValueError:
@@ -120,7 +120,7 @@ def signed_at(stamp: str) -> float:
 
 
 def check_time(stamp: str, day: str, now: float) -> None:
-    """Refuse a signature that is too old, or whose scope names another day."""
+    """Reject a signature that is too old, or whose scope names another day."""
     signed = signed_at(stamp)
     if not stamp.startswith(day):
         raise ApiError("InvalidSignatureException", "Date in Credential scope does not match YYYYMMDD from the request")
@@ -132,7 +132,7 @@ def check_time(stamp: str, day: str, now: float) -> None:
 
 @lru_cache(64)
 def signing_key(secret: str, day: str, region: str, service: str) -> bytes:
-    """The key that a day's requests are signed with."""
+    """Derive the signing key for a day, region and service."""
     key = f"AWS4{secret}".encode()
     for part in (day, region, service, "aws4_request"):
         key = hmac.digest(key, part.encode(), "sha256")

@@ -46,7 +46,7 @@ __all__ = [
 
 START = "One or more parameter values were invalid: "
 MAX_NAMES = 100
-# The members of UpdateTable that change something by themselves, except those of indexes.
+# The UpdateTable fields that count as a change on their own, apart from index updates.
 CHANGEABLE = frozenset(
     {
         "billing_mode",
@@ -62,12 +62,12 @@ CHANGEABLE = frozenset(
 
 
 def missing(name: str) -> str:
-    """The message for a table that does not exist."""
+    """Return the message for a table that does not exist."""
     return f"Requested resource not found: Table: {name} not found"
 
 
 def check_billing(mode: str | None, throughput: shapes.Throughput | None) -> bool:
-    """Whether a table is billed by request; throughput must be given exactly if it is not."""
+    """Return whether a table is billed per request. Throughput must be given if and only if it is not."""
     if mode == "PAY_PER_REQUEST":
         if throughput is not None:
             raise invalid(
@@ -83,7 +83,7 @@ def check_billing(mode: str | None, throughput: shapes.Throughput | None) -> boo
 
 
 def create_table(request: shapes.CreateTable, context: RequestContext) -> Write:
-    """A new table, ready at once."""
+    """Create a table, which is active immediately."""
     name = table_name(request.table_name)
     refuse_unknown(request)
     on_demand = check_billing(request.billing_mode, request.provisioned_throughput)
@@ -125,7 +125,7 @@ def create_table(request: shapes.CreateTable, context: RequestContext) -> Write:
 
 
 def refuse_unknown(request: shapes.TableSettings) -> None:
-    """Refuse unsupported features, instead of letting the client wait for them."""
+    """Reject unsupported features, instead of letting the client wait for them."""
     for name, given in (
         ("ResourcePolicy", request.resource_policy),
         ("ReplicaUpdates", request.replica_updates),
@@ -155,7 +155,7 @@ def describe_table(request: shapes.OfTable, context: RequestContext) -> Read:
 
 
 def list_tables(request: shapes.ListTables, _: RequestContext) -> Read:
-    """Names of tables in their order, a page at a time."""
+    """List one page of table names, in sorted order."""
     limit = request.limit or MAX_NAMES
 
     def work(reader: Reader) -> Answer:
@@ -193,8 +193,8 @@ def update_table(request: shapes.UpdateTable, context: RequestContext) -> Write:
             "At least one of ProvisionedThroughput, BillingMode, UpdateStreamEnabled, GlobalSecondaryIndexUpdates or "
             "SSESpecification or ReplicaUpdates is required"
         )
-    changes = [one for update in request.global_secondary_index_updates or () for one in (update.create, update.delete)]
-    if sum(one is not None for one in changes) > 1:
+    changes = [op for update in request.global_secondary_index_updates or () for op in (update.create, update.delete)]
+    if sum(op is not None for op in changes) > 1:
         raise ApiError(
             "LimitExceededException",
             "Subscriber limit exceeded: Only 1 online index can be created or deleted simultaneously per table",
@@ -231,7 +231,7 @@ def update_table(request: shapes.UpdateTable, context: RequestContext) -> Write:
             table = with_index_update(writer, table, request, update)
         save_table(writer, table)
         if any(not index.complete for index in table.indexes) and indexing.enter(writer, table, None) is None:
-            table = indexing.complete(writer, table)  # a small table: its new index can be read at once
+            table = indexing.complete(writer, table)  # the table is small enough to backfill in one step
         return {"TableDescription": described(writer, table, context)}
 
     return Write(work)
@@ -244,7 +244,7 @@ def only_throughput(request: shapes.UpdateTable) -> bool:
 
 
 def refuse_same(before: tuple[int, int], after: tuple[int, int]) -> None:
-    """Refuse throughput that is provisioned already."""
+    """Reject an update that would not change the provisioned throughput."""
     if before == after:
         raise invalid(
             "The provisioned throughput for the table will not change. The requested value equals the current value. "
@@ -265,7 +265,7 @@ def with_index_update(writer: Writer, table: Table, request: shapes.UpdateTable,
         index = replace(index, number=new_number(writer), complete=False)
         given = definitions.kinds_of(request.attribute_definitions or ())
         indexes = (*table.indexes, index)
-        if sum(one.everywhere for one in indexes) > definitions.MAX_GLOBAL:
+        if sum(other.everywhere for other in indexes) > definitions.MAX_GLOBAL:
             raise ApiError("LimitExceededException", "Subscriber limit exceeded: too many global secondary indexes")
         if any(given.get(name, kind) != kind for name, kind in table.kinds.items()):
             raise invalid(
@@ -285,14 +285,14 @@ def with_index_update(writer: Writer, table: Table, request: shapes.UpdateTable,
         drop_number(writer, found.number)
         used = {*table.key.names(), *(name for index in others for name in index.key.names())}
         return replace(table, indexes=others, kinds={name: kind for name, kind in table.kinds.items() if name in used})
-    wanted = update.update
-    assert wanted is not None
-    throughput = wanted.provisioned_throughput
+    settings = update.update
+    assert settings is not None
+    throughput = settings.provisioned_throughput
     changed = replace(
         found,
         units=found.units if throughput is None else definitions.units_of(throughput),
-        most_requests=definitions.most_requests_of(wanted.on_demand_throughput, found.most_requests),
-        warm_units=definitions.warm_units_of(wanted.warm_throughput, found.warm_units),
+        most_requests=definitions.most_requests_of(settings.on_demand_throughput, found.most_requests),
+        warm_units=definitions.warm_units_of(settings.warm_throughput, found.warm_units),
     )
     return replace(table, indexes=tuple(changed if index is found else index for index in table.indexes))
 
@@ -328,10 +328,10 @@ def describe_time_to_live(request: shapes.OfTable, _: RequestContext) -> Read:
 
     def work(reader: Reader) -> Answer:
         expiry = find_table(reader, name, missing(name)).expiry
-        told: dict[str, str] = {"TimeToLiveStatus": "DISABLED" if expiry is None else "ENABLED"}
+        fields: dict[str, str] = {"TimeToLiveStatus": "DISABLED" if expiry is None else "ENABLED"}
         if expiry is not None:
-            told["AttributeName"] = expiry.attribute
-        return {"TimeToLiveDescription": told}
+            fields["AttributeName"] = expiry.attribute
+        return {"TimeToLiveDescription": fields}
 
     return Read(work)
 

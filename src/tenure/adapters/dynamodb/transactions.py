@@ -1,4 +1,4 @@
-"""TransactWriteItems and TransactGetItems: several items at one instant, all or nothing."""
+"""TransactWriteItems and TransactGetItems, which access several items atomically."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ TWICE = "Transaction request cannot include multiple operations on one item"
 
 
 def transact_write_items(request: TransactWriteItems, context: RequestContext) -> Write:
-    """Changes of several items, if every condition is true."""
-    writes = [write_of(one) for one in request.transact_items]
+    """Apply several writes atomically, if all their conditions hold."""
+    writes = [write_of(entry) for entry in request.transact_items]
     if sum(item_size(write.key) for write in writes) > MAX_BYTES:
         raise invalid("Member must have total transaction size less than or equal to 4 MB")
 
@@ -57,29 +57,29 @@ def transact_write_items(request: TransactWriteItems, context: RequestContext) -
         if len(decided) < len(writes):
             raise cancelled(reasons)
         bill = Bill(request.return_consumed_capacity, transaction=True)
-        for one, write in zip(decided, writes, strict=True):
+        for pending, write in zip(decided, writes, strict=True):
             if isinstance(write, Check):
-                bill.add(one.table, write_units(one.changed.old_size), write=True)
+                bill.add(pending.table, write_units(pending.changed.old_size), write=True)
             else:
-                one.carry_out(writer, context.now)
-                bill.add_write(one.table, one.changed)
+                pending.carry_out(writer, context.now)
+                bill.add_write(pending.table, pending.changed)
         return bill.on_many({})
 
     return Write(work)
 
 
 def fits(table: Any, write: ItemWrite) -> bool:
-    """Whether a write's key is one of the table's."""
+    """Whether a write's key matches the table's key schema."""
     return all(kind in write.key.get(name, ()) for name in table.key.names() for kind in (table.kinds[name],))
 
 
 def reason(error: ApiError) -> dict[str, Any]:
-    """Why one action cannot be done."""
+    """Convert an action's error to a cancellation reason."""
     return {"Code": REASONS[error.name], "Message": error.message, **error.members}
 
 
 def cancelled(reasons: list[dict[str, Any]]) -> ApiError:
-    """The error for a cancelled transaction, with a reason for each action."""
+    """Build the error for a cancelled transaction, with a reason for each action."""
     codes = ", ".join(reason["Code"] for reason in reasons)
     return ApiError(
         "TransactionCanceledException",
@@ -89,7 +89,7 @@ def cancelled(reasons: list[dict[str, Any]]) -> ApiError:
 
 
 def write_of(one: TransactWriteItem) -> ItemWrite:
-    """One action of a transaction."""
+    """Validate one transaction action and convert it to a write."""
     given = [action for action in (one.put, one.delete, one.update, one.condition_check) if action is not None]
     if len(given) != 1:
         raise invalid(
@@ -103,40 +103,40 @@ def write_of(one: TransactWriteItem) -> ItemWrite:
     condition = clauses.condition(action, substitutions)
     substitutions.finish()
     name = table_name(action.table_name)
-    tell = action.return_values_on_condition_check_failure == "ALL_OLD"
+    return_old = action.return_values_on_condition_check_failure == "ALL_OLD"
     if one.put is not None:
-        return Put(name, checked_item(one.put.item), condition, tell)
-    key = settle_item(action.key)  # type: ignore[union-attr] # only a Put has none
+        return Put(name, checked_item(one.put.item), condition, return_old)
+    key = settle_item(action.key)  # type: ignore[union-attr] # only Put has no key
     if update is not None:
-        return UpdateWithin(name, key, condition, tell, update=update)
-    return (Delete if one.delete is not None else Check)(name, key, condition, tell)
+        return UpdateWithin(name, key, condition, return_old, update=update)
+    return (Delete if one.delete is not None else Check)(name, key, condition, return_old)
 
 
 def transact_get_items(request: TransactGetItems, _: RequestContext) -> Read:
-    """Several items as they are at one instant."""
-    asked = [one.get for one in request.transact_items]
+    """Read several items from one consistent state."""
+    asked = [entry.get for entry in request.transact_items]
     wanted = []
-    for one in asked:
-        settle_item(one.key)
+    for entry in asked:
+        settle_item(entry.key)
         given = clauses.substitutions(
-            one.expression_attribute_names, None, {"ProjectionExpression": one.projection_expression}
+            entry.expression_attribute_names, None, {"ProjectionExpression": entry.projection_expression}
         )
-        wanted.append(clauses.projection(one.projection_expression, None, given))
+        wanted.append(clauses.projection(entry.projection_expression, None, given))
         given.finish()
 
     def work(reader: Reader) -> Answer:
         bill = Bill(request.return_consumed_capacity, transaction=True)
-        tables = [find_table(reader, table_name(one.table_name)) for one in asked]
-        store_keys = store_keys_of(tables, [one.key for one in asked])
+        tables = [find_table(reader, table_name(entry.table_name)) for entry in asked]
+        store_keys = store_keys_of(tables, [entry.key for entry in asked])
         refuse_duplicates(store_keys, TWICE)
         responses: list[dict[str, Any]] = []
         for table, store_key, branch in zip(tables, store_keys, wanted, strict=True):
             record = reader.get(store_key)
             bill.add(table, read_units(0 if record is None else values.recorded_size(record), consistent=True))
-            found: Any = None
+            item: Any = None
             if record is not None:
-                found = values.raw(record) if branch is None else project(values.load(record), branch)
-            responses.append({"Item": found} if found else {})
+                item = values.raw(record) if branch is None else project(values.load(record), branch)
+            responses.append({"Item": item} if item else {})
         return bill.on_many({"Responses": responses})
 
     return Read(work)
@@ -146,7 +146,7 @@ def store_keys_of(tables: list[Table], given: list[Item]) -> list[bytes]:
     """Return the store keys of these items.
 
     Raises:
-        ApiError: a key is empty, or not its table's.
+        ApiError: a key is empty, or does not match its table's key schema.
     """
     store_keys: list[bytes] = []
     reasons: list[dict[str, Any]] = []
@@ -165,10 +165,10 @@ def store_keys_of(tables: list[Table], given: list[Item]) -> list[bytes]:
 
 
 def repeated(request: TransactWriteItems) -> Answer:
-    """The response to a retried token, which is billed as a read."""
+    """Build the response to a retried token, which is billed as a read."""
     bill = Bill(request.return_consumed_capacity, transaction=True)
-    for one in request.transact_items:
-        action = one.put or one.delete or one.update or one.condition_check
+    for entry in request.transact_items:
+        action = entry.put or entry.delete or entry.update or entry.condition_check
         assert action is not None
         bill.add_units(table_name(action.table_name), 1)
     return bill.on_many({})

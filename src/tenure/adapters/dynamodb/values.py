@@ -1,8 +1,8 @@
-"""Attribute values and items: how they are checked, compared, measured and kept.
+"""Validates, measures and encodes attribute values and items.
 
-In memory, a value has its wire form: an object with one field that names its type: `{"N": "12"}`. `settle` brings what
-a client sent into one canonical form: each number has one spelling, and sets are sorted. So two values are equal
-exactly if the objects are, however deep, and what the store keeps of an item is the JSON that `GetItem` answers with.
+In memory, a value keeps its wire form: an object whose single field names the type, such as `{"N": "12"}`. Client input
+is converted to a canonical form, with normalized numbers and sorted sets. Values can therefore be compared with `==` at
+any depth, and an item is stored as the same JSON that `GetItem` returns.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ MAX_NAME_BYTES = 65_535
 LONG_NAME = MAX_NAME_BYTES // 4  # a name with more characters may exceed the limit in UTF-8
 DATATYPES = "must contain exactly one of the supported datatypes"
 
-# A record: this format, the item's size, its JSON.
+# A stored record consists of this format byte, the item's size, and its JSON.
 FORMAT = b"\x01"
 SIZE_BYTES = 4
 HEADER_BYTES = len(FORMAT) + SIZE_BYTES
@@ -50,7 +50,7 @@ ITEM_DECODER = msgspec.json.Decoder(dict[str, dict[str, Any]])
 
 
 def settle_item(item: Any) -> Item:
-    """Check and bring into canonical form, in place, every value of an item or a key."""
+    """Validate and canonicalize every value in an item or key, in place."""
     if type(item) is not dict:
         raise malformed("Start of structure or map found where not expected")
     for name, value in item.items():
@@ -61,7 +61,7 @@ def settle_item(item: Any) -> Item:
 
 
 def check_name(name: str) -> None:
-    """Refuse a name that no attribute can have."""
+    """Reject an attribute name that is too long."""
     if text_size(name) > MAX_NAME_BYTES:
         raise invalid(
             "One or more parameter values were invalid: "
@@ -121,7 +121,7 @@ def settle(value: Any, level: int = 1) -> None:
 
 
 def keep_one(value: Value) -> None:
-    """Drop meaningless fields, as AWS does, and require that exactly one type remains."""
+    """Drop null and unknown fields, as AWS does, and require that exactly one type remains."""
     for kind in [kind for kind, content in value.items() if content is None or kind not in KINDS]:
         del value[kind]
     if not value:
@@ -131,10 +131,10 @@ def keep_one(value: Value) -> None:
 
 
 def settled_set(kind: str, members: Any) -> list[str]:
-    """The members of a set in their canonical order.
+    """Return the members of a set in their canonical order.
 
     Raises:
-        ApiError: it is empty, names a member twice, or has members of another type.
+        ApiError: the set is empty, or has duplicate or mistyped members.
     """
     if type(members) is not list:
         raise wrong_type(members, "List")
@@ -148,15 +148,15 @@ def settled_set(kind: str, members: Any) -> list[str]:
             check_binary(member)
         elif type(member) is not str:
             raise wrong_type(member, "String")
-    settled = sorted(members) if kind != "NS" else sorted(map(numbers.canonical, members), key=numbers.decimal)
-    if len(set(settled)) != len(settled):
+    canonical = sorted(members) if kind != "NS" else sorted(map(numbers.canonical, members), key=numbers.decimal)
+    if len(set(canonical)) != len(canonical):
         listed = ", ".join(members)
         raise invalid(f"One or more parameter values were invalid: Input collection [{listed}] contains duplicates.")
-    return settled
+    return canonical
 
 
 def check_binary(content: Any) -> None:
-    """Refuse invalid or non-canonical Base64."""
+    """Reject invalid or non-canonical Base64."""
     if type(content) is not str:
         raise wrong_type(content, "String")
     if len(content) % 4:
@@ -171,15 +171,15 @@ def check_binary(content: Any) -> None:
 
 
 def wrong_type(content: Any, expected: str) -> ApiError:
-    """The error for a value whose content does not match its declared type."""
-    found = {str: "STRING_VALUE", int: "NUMBER_VALUE", float: "DECIMAL_VALUE", bool: f"{content}_VALUE".upper()}
-    if type(content) in found:
-        return malformed(f"{found[type(content)]} cannot be converted to {expected}")
+    """Build the error for a value whose content does not match its declared type."""
+    labels = {str: "STRING_VALUE", int: "NUMBER_VALUE", float: "DECIMAL_VALUE", bool: f"{content}_VALUE".upper()}
+    if type(content) in labels:
+        return malformed(f"{labels[type(content)]} cannot be converted to {expected}")
     return malformed("Start of structure or map found where not expected")
 
 
 def item_size(item: Item) -> int:
-    """An item's size, including attribute names."""
+    """Return an item's size, including attribute names."""
     return sum(text_size(name) + value_size(value) for name, value in item.items())
 
 
@@ -212,20 +212,20 @@ def binary_size(text: str) -> int:
 
 
 def dump(item: Item, size: int) -> bytes:
-    """The record that the store keeps of an item."""
+    """Encode an item as a record for the store."""
     return FORMAT + size.to_bytes(SIZE_BYTES, "big") + ENCODER.encode(item)
 
 
 def load(record: bytes) -> Item:
-    """The item of a record."""
+    """Decode the item in a record."""
     return ITEM_DECODER.decode(memoryview(record)[HEADER_BYTES:])
 
 
 def raw(record: bytes) -> msgspec.Raw:
-    """The item of a record as raw JSON."""
+    """Return a record's item as raw JSON, without decoding it."""
     return msgspec.Raw(memoryview(record)[HEADER_BYTES:])
 
 
 def recorded_size(record: bytes) -> int:
-    """The size of a record's item."""
+    """Return the size of a record's item."""
     return int.from_bytes(record[len(FORMAT) : HEADER_BYTES], "big")

@@ -29,8 +29,8 @@ class ItemWrite:
     Attributes:
         table: the table's name.
         key: the item, or its key.
-        condition: what must be true of the item as it is.
-        tell_on_failure: whether a false condition's error carries the item.
+        condition: a predicate that the existing item must satisfy.
+        tell_on_failure: whether to include the existing item in the error if the condition fails.
     """
 
     table: str
@@ -39,7 +39,7 @@ class ItemWrite:
     tell_on_failure: bool = False
 
     def check(self, table: Table) -> None:
-        """Refuse a key that is not the table's."""
+        """Reject a key that does not match the table's key schema."""
         table.check_key(self.key)
 
     def result(self, table: Table, old: Item | None) -> Item | None:
@@ -47,10 +47,10 @@ class ItemWrite:
         raise NotImplementedError
 
     def prepare(self, reader: Reader, *, know_old: bool = True) -> Pending:
-        """Decide on the write at this instant.
+        """Validate the write against the current state and compute its result, without applying it.
 
         Raises:
-            ApiError: there is no such table, it has other keys, or the condition is false.
+            ApiError: the table does not exist, the key does not match its schema, or the condition is false.
         """
         return self.decide(reader, find_table(reader, self.table), know_old=know_old)
 
@@ -90,7 +90,7 @@ class Put(ItemWrite):
     """Creates or replaces an item."""
 
     def check(self, table: Table) -> None:
-        """Refuse an item that the table cannot have."""
+        """Reject an item with missing or invalid key attributes."""
         table.check_item(self.key)
 
     def result(self, table: Table, old: Item | None) -> Item | None:
@@ -123,7 +123,7 @@ class UpdateWithin(ItemWrite):
     update: Update
 
     def check(self, table: Table) -> None:
-        """Refuse a key that is not the table's, and changes of it."""
+        """Reject an invalid key, or an update to a key attribute."""
         table.check_key(self.key)
         for name in table.key.names():
             if name in self.update.names:
@@ -133,7 +133,7 @@ class UpdateWithin(ItemWrite):
                 )
 
     def result(self, table: Table, old: Item | None) -> Item | None:
-        """The changed item, or a new one."""
+        """Return the changed item, or a new one."""
         if old is None and not self.update.creates:
             return None
         new = self.update.applied(old, self.key)

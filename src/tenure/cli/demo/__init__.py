@@ -1,1 +1,1 @@
-"""`tenure demo`. It builds on the other commands, and none of them imports it. Begin reading in `command`."""
+"""`tenure demo`, built on the other commands, which never import it. The entry point is in `command`."""

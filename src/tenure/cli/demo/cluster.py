@@ -1,8 +1,8 @@
 """Starts and polls the member processes of `tenure demo`.
 
-`DemoCluster` owns the processes and their directories; `Watch` asks every member's admin endpoint ten times a second,
-each from a thread of its own, so that one which does not answer does not delay the others. All instants are of the
-lease clock, which all processes of one machine share.
+`DemoCluster` owns the processes and their directories. `Watch` polls each admin endpoint ten times a second, with one
+thread per member so that an unresponsive member does not delay the others. All timestamps use the lease clock, which is
+shared by all processes on a machine.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ SILENT_NS = 400_000_000
 
 
 class DemoFailure(Exception):
-    """The demo cannot go on; the message says why."""
+    """The demo cannot continue."""
 
 
 @dataclass
@@ -58,18 +58,18 @@ class Member:
 
     @property
     def lease_expiry_ns(self) -> int:
-        """When the lease of the last report ends; 0 without one."""
+        """When the last reported lease expires, or 0 if there was no lease."""
         remaining = self.report.get("lease_remaining_ns", 0)
         return self.report["lease_clock_ns"] + remaining if remaining else 0
 
     @property
     def lease_left_ns(self) -> int:
-        """What is left now of the lease of the last report."""
+        """The time remaining on the last reported lease."""
         return max(0, self.lease_expiry_ns - now_ns())
 
     @property
     def grant_left_ns(self) -> int:
-        """What was left of a follower's grant in its last report. Grants are renewed faster than reports arrive."""
+        """The time left on a follower's grant as last reported. Grants are renewed faster than reports arrive."""
         return self.report.get("grant_remaining_ns", 0) if self.state == "follower" else 0
 
     @property
@@ -85,12 +85,12 @@ class Member:
 
     @property
     def leads(self) -> bool:
-        """Whether it says that it leads."""
+        """Whether the member reports that it is the leader."""
         return self.state == "leader"
 
 
 class DemoCluster:
-    """The processes. One thread uses it."""
+    """Manages the member processes. Not thread-safe."""
 
     def __init__(
         self,
@@ -101,13 +101,13 @@ class DemoCluster:
         groups: int = 1,
         dynamodb: bool = False,
     ) -> None:
-        """Prepare `directory`.
+        """Reserve ports and write the cluster's settings file.
 
         Args:
             directory: the parent of the members' data directories.
-            rate: the test load that each leader generates; None: none.
-            config: settings of the members, by the names that the file knows; the defaults otherwise.
-            groups: how many there are, each with three members of its own.
+            rate: the calls per second that each leader generates, or None for no load.
+            config: values for the `[config]` table of the settings file.
+            groups: the number of groups, each with three members.
             dynamodb: whether the members serve DynamoDB clients, too.
         """
         self.directory = directory
@@ -128,16 +128,16 @@ class DemoCluster:
         }
         self.file = directory / "cluster.toml"
         lines = ['cluster = "demo"']
-        for one in self.members.values():
-            lines += ["", f"[members.{one.id}]", f'peer = "{one.peer}"', f'admin = "{one.admin}"']
-            lines.append(f'redis = "{one.redis}"')
-            lines += [f'dynamodb = "{one.dynamodb}"'] * dynamodb + [f"group = {one.group}"] * (groups > 1)
-            lines.append(f"directory = {json.dumps(str(directory / f'member-{one.id}'))}")
+        for member in self.members.values():
+            lines += ["", f"[members.{member.id}]", f'peer = "{member.peer}"', f'admin = "{member.admin}"']
+            lines.append(f'redis = "{member.redis}"')
+            lines += [f'dynamodb = "{member.dynamodb}"'] * dynamodb + [f"group = {member.group}"] * (groups > 1)
+            lines.append(f"directory = {json.dumps(str(directory / f'member-{member.id}'))}")
         lines += ["", "[config]", *(f"{name} = {json.dumps(value)}" for name, value in (config or {}).items())]
         self.file.write_text("\n".join(lines) + "\n", encoding="utf-8")
 
     def start(self, ids: Iterable[int] | None = None) -> None:
-        """Start these members, or all, and wait until they listen."""
+        """Start the given members (by default, all) and wait until they are listening."""
         started = [self._spawn(self.members[id]) for id in (self.members if ids is None else ids)]
         deadline = time.monotonic() + READY_S * max(1, len(started) // len(MEMBERS))
         for member, ready in started:
@@ -156,7 +156,7 @@ class DemoCluster:
                 stdout=subprocess.PIPE,
                 stderr=log,
                 text=True,
-                start_new_session=True,  # Ctrl-C is for the demo, which stops its members in order
+                start_new_session=True,  # only the demo should get Ctrl-C, so that it can stop the members cleanly
             )
         member.process, member.paused, member.report = process, False, {}
         ready = threading.Event()
@@ -165,21 +165,21 @@ class DemoCluster:
         return member, ready
 
     def pause(self, member: Member) -> int:
-        """Pause a member with SIGSTOP. Returns the time just before."""
+        """Pause a member with SIGSTOP. Returns a timestamp taken just before the signal."""
         at_ns = now_ns()
         self._signal(member, signal.SIGSTOP)
         member.paused = True
         return at_ns
 
     def resume(self, member: Member) -> int:
-        """Resume a paused member. Returns the time just before."""
+        """Resume a paused member. Returns a timestamp taken just before the signal."""
         at_ns = now_ns()
         self._signal(member, signal.SIGCONT)
         member.paused = False
         return at_ns
 
     def kill(self, member: Member) -> int:
-        """Kill a member with SIGKILL. Returns the time just before."""
+        """Kill a member with SIGKILL. Returns a timestamp taken just before the signal."""
         at_ns = now_ns()
         self._signal(member, signal.SIGKILL)
         assert member.process is not None
@@ -188,7 +188,7 @@ class DemoCluster:
         return at_ns
 
     def terminate(self, member: Member) -> int:
-        """Stop a member gracefully and wait for it. Returns the time just before."""
+        """Stop a member with SIGTERM and wait for it. Returns a timestamp taken just before the signal."""
         at_ns = now_ns()
         self._signal(member, signal.SIGTERM)
         assert member.process is not None
@@ -202,7 +202,7 @@ class DemoCluster:
             self._signal(member, signal.SIGUSR1)
 
     def unexpected_end(self) -> Member | None:
-        """A member whose process ended unexpectedly."""
+        """Return a member whose process has exited, or None."""
         for member in self.members.values():
             if member.process is not None and member.process.poll() is not None:
                 return member
@@ -230,7 +230,7 @@ class DemoCluster:
         return codes
 
     def last_words(self, member: Member, lines: int = 8) -> str:
-        """The end of a member's log."""
+        """Return the last lines of a member's log."""
         with contextlib.suppress(OSError):
             return "\n".join(member.log_path.read_text(encoding="utf-8", errors="replace").splitlines()[-lines:])
         return ""
@@ -256,18 +256,18 @@ def close_pipes(member: Member) -> None:
 
 
 def read_ready_line(member: Member, stream: IO[str], ready: threading.Event) -> None:
-    """Wait for the one line that a member writes."""
+    """Wait for the line that a member prints when it is ready."""
     with contextlib.suppress(ValueError, OSError):
         line = stream.readline()
         if line:
-            # Skip the rest of the line: its `redis` is an address, whereas a report's `redis` holds counters.
+            # Use only the pid: in this line `redis` is an address, but in a report it holds counters.
             member.report = {"state": "follower", "lease_clock_ns": now_ns(), "pid": json.loads(line)["pid"]}
             member.heard_ns = now_ns()
     ready.set()
 
 
 class Watch:
-    """Polls the members until it is closed."""
+    """Polls the members in the background until closed."""
 
     def __init__(self, cluster: DemoCluster) -> None:
         self._stop = threading.Event()

@@ -1,11 +1,10 @@
 """`tenure demo`: runs a cluster of three members on this machine and shows it at work.
 
-Three processes of `tenure serve`, each with its own directory and log, agree by Raft; the leader generates a small
-mixed load in its own process, so that the latencies are those that a server would see. With `--fail-leader` the leader
-is stopped in the middle, and the demo shows its lease running out before a successor takes over. `groups.py` has
-the demo of `--groups`.
+Three `tenure serve` processes, each with its own directory and log, form a Raft cluster. The leader generates a small
+mixed load in-process, so the latencies match what a server would see. `--fail-leader` stops the leader midway and shows
+its lease expiring before a successor takes over. See `groups.py` for `--groups`.
 
-Exit codes: 0 everything worked; 1 something did not, and the last lines say what; 130 interrupted.
+Exit codes: 0 success, 1 failure (explained at the end of the output), 130 interrupted.
 """
 
 from __future__ import annotations
@@ -106,7 +105,7 @@ def demo(
     from tenure.cli.demo.cluster import DemoCluster, DemoFailure
 
     plain = plain or not sys.stdout.isatty()  # a live view needs a terminal
-    for number in (signal.SIGTERM, signal.SIGHUP):  # these signals clean up, too
+    for number in (signal.SIGTERM, signal.SIGHUP):  # clean up on these signals as on Ctrl-C
         signal.signal(number, signal.default_int_handler)
     if fail_leader and seconds is not None and seconds < SHORTEST_WITH_FAILURE_S:
         raise click.BadParameter(f"a fail-over needs {SHORTEST_WITH_FAILURE_S:.0f} s", param_hint="--seconds")
@@ -139,7 +138,7 @@ def demo(
 
 
 class Demo:
-    """One run. The main thread alone."""
+    """Runs the demo once. Main thread only."""
 
     def __init__(
         self, cluster: DemoCluster, seconds: float | None, how: How | None, plain: bool, *, only_events: bool
@@ -150,14 +149,14 @@ class Demo:
         self.plain = plain
         self.only_events = only_events
         self.failover: Failover | None = None
-        self._former: list[dict[str, Any]] = []  # last reports of processes that ended on purpose
+        self._former: list[dict[str, Any]] = []  # final reports of the processes that the demo killed
         self._latencies: dict[str, dict[str, int]] = {}
         self._measured_in = 0
         self._began = time.monotonic()
         self._told = 0
         self._clients: RedisClients | None = None
 
-    # --------------------------------------------------------------------------------------------------- the course
+    # --------------------------------------------------------------------------------------------------- -- running
 
     def run(self) -> int:
         """Start the members, show them, check the result and stop them. Returns the exit code."""
@@ -257,7 +256,7 @@ class Demo:
         if leadership.get("term") == term and failover.elected_ns:
             failover.first_write_ns = leadership["first_write_ns"]
             failover.first_lease_read_ns = leadership["first_lease_read_ns"]
-            # The event has the time of its log line, which a busy member may write after its first calls.
+            # The event is timestamped when it is logged, which on a busy member can be after the first calls.
             instants = (failover.elected_ns, failover.first_write_ns, failover.first_lease_read_ns)
             failover.elected_ns = min(filter(None, instants))
 
@@ -301,7 +300,7 @@ class Demo:
                 return True
         return False
 
-    # --------------------------------------------------------------------------------------------------- the picture
+    # --------------------------------------------------------------------------------------------------- --- drawing
 
     def scene(self) -> Scene:
         """Return the current scene."""
@@ -329,7 +328,7 @@ class Demo:
     def _connect(self) -> list[tuple[str, str]]:
         first = self.cluster.members[1]
         ports = [member.redis.rpartition(":")[2] for member in self.cluster.members.values()]
-        return [  # a low terminal shows only the first ones
+        return [  # a short terminal shows only the first entries
             ("in a browser", f"http://{first.admin}/"),
             ("Redis", f"redis-cli -p {ports[0]} incr visits  (or -p {', '.join(ports[1:])})"),
             ("status", f"tenure status {first.admin}"),
@@ -339,7 +338,7 @@ class Demo:
 
     @contextlib.contextmanager
     def _canvas(self) -> Iterator[Callable[[Scene], None]]:
-        """A function that shows a scene, as a picture or as lines."""
+        """Yield a function that draws a scene, either as a live view or as plain lines."""
         from rich.console import Console
         from rich.live import Live
 
@@ -378,7 +377,7 @@ class Demo:
         if self.plain:
             click.echo(line)
 
-    # --------------------------------------------------------------------------------------------------- the verdict
+    # --------------------------------------------------------------------------------------------------- ---- checks
 
     def _check(self, scene: Scene, settled: bool, codes: dict[int, int | None], interrupted: bool) -> int:
         total = scene.totals

@@ -1,6 +1,6 @@
-"""`tenure demo --groups`: one store in several groups of three processes, under a load from `tenure.connect`.
+"""`tenure demo --groups`: runs a store with several three-member groups and loads it through `tenure.connect`.
 
-Each group's keys have a thread of their own, so the table shows that the failure of one leader delays no other group.
+Each group has its own load thread, so the table shows that one leader's failure does not delay the other groups.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 __all__ = ["GroupsDemo"]
 
-KEYS = 1000  # of each group
+KEYS = 1000  # per group
 FAIL_AFTER_S = 4
 BACK_AFTER_S = 4
 ROW = "{:>4}  {:>5}  {:<11}  {:>6}  {:>6}  {:>8}"
@@ -35,7 +35,7 @@ class Load:
     """Increments the counters of one group in turn, and reads each back.
 
     Attributes:
-        counts: of `calls`, `stale` reads, `unknown` outcomes and other `errors`.
+        counts: the numbers of `calls`, `stale` reads, `unknown` outcomes and other `errors`.
     """
 
     def __init__(self, store: Store, slots: range, rate: float) -> None:
@@ -48,7 +48,7 @@ class Load:
         self._thread.start()
 
     def close(self) -> None:
-        """Stop, once the call under way has ended."""
+        """Stop the load and wait for the call in progress."""
         self._stopping.set()
         self._thread.join()
 
@@ -65,7 +65,7 @@ class Load:
 
 
 class GroupsDemo:
-    """One run. The main thread alone."""
+    """Runs the multi-group demo once. Main thread only."""
 
     def __init__(self, cluster: DemoCluster, rate: float) -> None:
         self._cluster, self._rate = cluster, rate
@@ -76,7 +76,7 @@ class GroupsDemo:
         self._has_successor = False
 
     def run(self, seconds: float | None, how: str | None) -> bool:
-        """Show the groups until the time is over or the user interrupts. Returns whether everything worked."""
+        """Run for `seconds` or until interrupted. Returns whether all checks passed."""
         count = len(self._groups)
         click.echo(f"starting {count} groups of three members")
         self._cluster.start()

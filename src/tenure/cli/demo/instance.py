@@ -1,4 +1,4 @@
-"""One instance of `tenure demo --url`. It answers each line of its standard input with a report, and ends with that."""
+"""A worker process for `tenure demo --url`. Prints a report for each line of standard input, and exits at EOF."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from tenure._postgresql.installer import CREATED
 __all__: list[str] = []
 
 ROLE_TTL_S = 3.0
-READS = 100  # that are timed together, if the first one was fast
+READS = 100  # fast reads are timed in batches of this size
 
 
 class Service:
-    """What a service would do with its store."""
+    """Simulates a typical service that uses the store."""
 
     def __init__(self, url: str, name: str, rate: float) -> None:
-        logging.getLogger("tenure.postgresql").addFilter(lambda record: record.msg != CREATED)  # it is meant to be new
+        logging.getLogger("tenure.postgresql").addFilter(lambda record: record.msg != CREATED)  # expected in a demo
         self.store = tenure.open(url, name=name, read_mostly=["flags/"])
         self.is_chief, self.counted = False, 0
         self.write_s: float | None = None
@@ -46,7 +46,7 @@ class Service:
                 self.is_chief = False
 
     def report(self) -> dict[str, object]:
-        """Read the flag now, and time that."""
+        """Time a read of the flag, and return this instance's current state."""
         began = time.perf_counter()
         flag = self.store["flags/colour"]
         if (read_s := time.perf_counter() - began) < 1e-4:
@@ -65,8 +65,8 @@ class Service:
 
 def main() -> None:
     service = Service(*json.loads(sys.stdin.readline()))
-    for order in sys.stdin:
-        if order == "stop\n":
+    for command in sys.stdin:
+        if command == "stop\n":
             service.stopping.set()
             service.counting.join()
         print(json.dumps(service.report()), flush=True)

@@ -1,4 +1,4 @@
-"""`tenure demo --url`: three processes use one store in PostgreSQL. It is made for the demo, and dropped afterwards."""
+"""`tenure demo --url`: runs three processes on a temporary store in PostgreSQL, which is dropped afterwards."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ if TYPE_CHECKING:
 __all__ = ["run"]
 
 COLOURS = ("green", "blue", "red")
-FLAG_S = 5.0  # between two changes of the flag
+FLAG_S = 5.0  # interval between flag changes
 FAIL_AFTER_S = 4.0
 TIMEOUT_S = 30.0
 ROW = "{:>4}  {:<8}  {:<7}  {:<6}  {:>10}  {:>9}  {:>9}"
 
 
 class Instance:
-    """A process of `instance.py`. It gets its URL on its standard input, since that may have a password."""
+    """A subprocess that runs `instance.py`. The URL is passed on standard input because it may contain a password."""
 
     def __init__(self, number: int, url: PostgresqlUrl, rate: float) -> None:
         self.number = number
@@ -54,7 +54,7 @@ class Instance:
         self._lines.put("")
 
     def ask(self, order: str) -> None:
-        """Renew `report`."""
+        """Send a command to the process and store its reply in `report`."""
         with contextlib.suppress(OSError, queue.Empty):
             print(order, file=self.process.stdin, flush=True)
             if line := self._lines.get(timeout=TIMEOUT_S):
@@ -63,13 +63,13 @@ class Instance:
         raise TenureError(f"instance {self.number} has stopped answering: see its error above")
 
     def kill(self) -> None:
-        """End it at once."""
+        """Kill the process."""
         with contextlib.suppress(OSError), self.process:
             self.process.kill()
 
 
 def run(url: PostgresqlUrl, seconds: float | None, rate: float, *, kills_chief: bool) -> None:
-    """Show the instances until the time is over or the user interrupts. Raises `TenureError`."""
+    """Run the demo for `seconds` or until interrupted. Raises `TenureError` on failure."""
     url = dataclasses.replace(url, name=f"demo_{secrets.token_hex(4)}", read_mostly=())
     terms = terms_of(url)
     with contextlib.ExitStack() as stack:
@@ -81,15 +81,15 @@ def run(url: PostgresqlUrl, seconds: float | None, rate: float, *, kills_chief: 
         click.echo(f"Three instances use {terms.address}.")
         click.echo("Each reads a flag, counts, and stands for one role. Ctrl-C ends the demo and drops the store.\n")
         instances = [Instance(number, url, rate / 12) for number in (1, 2, 3)]
-        for one in instances:
-            stack.callback(one.kill)
+        for instance in instances:
+            stack.callback(instance.kill)
         with contextlib.suppress(KeyboardInterrupt):
             show(store, instances, seconds, kills_chief=kills_chief)
-        for one in instances:
-            one.ask("stop")
+        for instance in instances:
+            instance.ask("stop")
         counted, stored = (
-            sum(one.report["counted"] for one in instances),
-            sum(int(store.get(f"count/{one.process.pid}", b"0")) for one in instances),
+            sum(instance.report["counted"] for instance in instances),
+            sum(int(store.get(f"count/{instance.process.pid}", b"0")) for instance in instances),
         )
         if counted != stored:
             raise TenureError(f"the instances have counted {counted}, but the store has {stored}")
@@ -133,10 +133,10 @@ def change_flag(store: PostgresStore, instances: list[Instance], colour: str) ->
     began = time.monotonic()
     store["flags/colour"] = colour.encode()
     took = duration(time.monotonic() - began)
-    for one in instances:
-        one.ask("report")
-        if one.report["flag"] != colour:
-            raise TenureError(f"instance {one.number} has read the old flag after the write had returned")
+    for instance in instances:
+        instance.ask("report")
+        if instance.report["flag"] != colour:
+            raise TenureError(f"instance {instance.number} has read the old flag after the write had returned")
     click.echo(f"Setting the flag to {colour} took {took}. No instance read the old one afterwards.")
 
 

@@ -1,8 +1,8 @@
 """`RedisClients`: the demo's Redis load, which asks each member in turn and checks the answers.
 
-It adds to a counter and reads it back, at the leader and at followers alike, as any client would. The counter never
-shrinks, at any member: a reply below what an earlier reply has shown is a stale read. A member that does not answer
-is left alone for a while. One thread, one connection to each member, one command at a time.
+The load increments a counter and reads it back, on the leader and on followers. The counter never decreases, so a value
+lower than an earlier reply is a stale read. An unresponsive member is skipped for a while. A single thread keeps one
+connection per member and sends one command at a time.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class RedisError(Exception):
 
 
 class RedisConnection:
-    """Just enough of a client: one command, one reply."""
+    """A minimal blocking Redis client."""
 
     def __init__(self, address: str, answer_s: float = ANSWER_S) -> None:
         self._socket = socket.create_connection(split_address(address), answer_s)
@@ -45,17 +45,17 @@ class RedisConnection:
 
         Raises:
             RedisError: the reply is an error.
-            OSError: no reply came in time, or never will.
+            OSError: the reply timed out, or the connection failed.
         """
         self.send(words)
         return self.receive()
 
     def send(self, *commands: tuple[bytes, ...]) -> None:
-        """Send commands at once; `receive` gets their replies, in order."""
+        """Send several commands in one write. Call `receive` to get their replies in order."""
         self._socket.sendall(b"".join(map(encode_command, commands)))
 
     def receive(self) -> bytes | int | None:
-        """The next reply; raises as `call` does."""
+        """Read the next reply. Raises the same errors as `call`."""
         line = self._replies.readline()
         if not line.endswith(b"\r\n"):
             raise ConnectionError("the member closed the connection")
@@ -75,16 +75,16 @@ class RedisConnection:
         return None
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
         self._replies.close()
         self._socket.close()
 
 
 class RedisClients:
-    """The load, from construction to `close`."""
+    """Generates Redis load in the background until closed."""
 
     def __init__(self, addresses: Sequence[str], rate: float) -> None:
-        """Ask the members at `addresses`, about `rate` times a second."""
+        """Start sending about `rate` commands per second to the members at `addresses`."""
         self._addresses = list(addresses)
         self._pause_s = 1 / rate
         self._connections: dict[str, RedisConnection] = {}
@@ -98,7 +98,7 @@ class RedisClients:
         self._thread.start()
 
     def latencies(self) -> dict[str, dict[str, int]]:
-        """What the calls took, as a client sees it."""
+        """Return the latencies as measured by the client."""
         return self._latencies.summary()
 
     def close(self) -> None:
@@ -136,10 +136,10 @@ class RedisClients:
             return
         self._latencies["redis_incr" if write else "redis_get"].record(duration_ns)
         self.counts["incrs" if write else "gets"] += 1
-        shown = int(answer or 0)
-        if shown < self._seen or (write and shown == self._seen):
+        value = int(answer or 0)
+        if value < self._seen or (write and value == self._seen):
             self.counts["stale"] += 1
-        self._seen = max(self._seen, shown)
+        self._seen = max(self._seen, value)
 
     def _avoid(self, address: str) -> None:
         self._avoid_until[address] = time.monotonic() + AVOID_S

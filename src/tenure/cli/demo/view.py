@@ -29,7 +29,7 @@ __all__ = ["Failover", "Scene", "Totals", "lease_bar", "legend", "plain_line", "
 
 MS = 1_000_000
 WIDE = 100  # terminal width from which explanations are shown
-# The most lines that the picture takes with frames, and the part about a fail-over; each frame has two of them.
+# Maximum heights of the framed view and of the failover panel. Each frame accounts for two lines.
 FRAMED_LINES, FAILOVER_LINES = 27, 14
 CALLS = {
     "lease_read": ("lease read", "from the leader's memory", "green"),
@@ -52,18 +52,18 @@ LEGEND = (
     ("latency", "Half of the calls are faster than the median (p50), and 99 in 100 are faster than p99."),
 )
 GAP = Text()
-DECADES = (1e1, 1e8)  # of the latency scale, in nanoseconds
+DECADES = (1e1, 1e8)  # bounds of the latency scale, in nanoseconds
 
 
 @dataclass
 class Failover:
-    """The instants of one fail-over, on the lease clock; 0 = not yet."""
+    """The timestamps of a failover, on the lease clock. Each is 0 until its event happens."""
 
     old: int
     old_term: int
     how: str
     stopped_ns: int
-    lease_left_ns: int  # when its holder was stopped, according to its last report
+    lease_left_ns: int  # time left when the leader was stopped, according to its last report
     lease_duration_ns: int
     new: int = 0
     new_term: int = 0
@@ -75,17 +75,17 @@ class Failover:
 
     @property
     def lease_end_ns(self) -> int:
-        """When the old lease ended, by its holder's last report."""
+        """When the old lease expired, according to its holder's last report."""
         return self.stopped_ns + self.lease_left_ns
 
     @property
     def lease_end_at_most_ns(self) -> int:
-        """After this instant the old lease cannot have held, whatever its holder did just before it was stopped."""
+        """The latest possible expiry of the old lease, even if it was renewed just before the stop."""
         return self.stopped_ns + self.lease_duration_ns
 
     @property
     def seen(self) -> bool:
-        """Whether the successor has written and read."""
+        """Whether the new leader has completed a write and a lease read."""
         return bool(self.elected_ns and self.first_write_ns and self.first_lease_read_ns)
 
     @property
@@ -94,14 +94,14 @@ class Failover:
         return self.elected_ns > self.lease_end_at_most_ns
 
     def story(self) -> list[tuple[int, str, str]]:
-        """What happened: nanoseconds since the stop, a colour, a sentence."""
-        what = "stopped (SIGSTOP)" if self.how == "pause" else "killed (SIGKILL)"
-        told = [(0, "red", f"member {self.old}, leader of term {self.old_term}, is {what}")]
+        """Return the events so far as (nanoseconds since the stop, colour, description)."""
+        action = "stopped (SIGSTOP)" if self.how == "pause" else "killed (SIGKILL)"
+        events = [(0, "red", f"member {self.old}, leader of term {self.old_term}, is {action}")]
         if now_ns() >= self.lease_end_ns:
-            told.append((self.lease_left_ns, "yellow", f"the lease of member {self.old} has run out"))
+            events.append((self.lease_left_ns, "yellow", f"the lease of member {self.old} has run out"))
         if self.elected_ns:
             gap = (self.elected_ns - self.lease_end_ns) / MS
-            told.append(
+            events.append(
                 (
                     self.elected_ns - self.stopped_ns,
                     "green",
@@ -109,23 +109,23 @@ class Failover:
                 )
             )
         if self.first_write_ns:
-            told.append((self.first_write_ns - self.stopped_ns, "magenta", f"member {self.new} acknowledges a write"))
+            events.append((self.first_write_ns - self.stopped_ns, "magenta", f"member {self.new} acknowledges a write"))
         if self.first_lease_read_ns:
-            told.append(
+            events.append(
                 (self.first_lease_read_ns - self.stopped_ns, "green", f"member {self.new} reads by a lease of its own")
             )
         if self.resumed_ns:
             verb = "runs on" if self.how == "pause" else "is started again"
-            told.append((self.resumed_ns - self.stopped_ns, "cyan", f"member {self.old} {verb}"))
+            events.append((self.resumed_ns - self.stopped_ns, "cyan", f"member {self.old} {verb}"))
         if self.back_ns:
-            told.append(
+            events.append(
                 (
                     self.back_ns - self.stopped_ns,
                     "cyan",
                     f"member {self.old} follows member {self.new}",
                 )
             )
-        return sorted(told, key=lambda item: item[0])
+        return sorted(events, key=lambda item: item[0])
 
 
 @dataclass
@@ -152,14 +152,14 @@ class Scene:
     seconds: float | None
     totals: Totals
     latencies: dict[str, dict[str, int]]
-    measured_in: int  # the member whose process measured the latencies; 0 = none yet
+    measured_in: int  # the member that measured the latencies, or 0 if none has yet
     directory: str
     connect: Sequence[tuple[str, str]]
     failover: Failover | None = None
 
 
 def totals(reports: Sequence[dict[str, Any]]) -> Totals:
-    """The sums over the last reports of all processes that ran."""
+    """Sum the counters in the last report of each process."""
     total = Totals()
     for report in reports:
         for name, count in report.get("fences", {}).items():
@@ -178,10 +178,10 @@ def totals(reports: Sequence[dict[str, Any]]) -> Totals:
 
 
 def render(scene: Scene, width: int = WIDE, height: int = 100) -> RenderableType:
-    """The whole picture, for a terminal of `width` by `height` cells. It needs at least 80 by 24.
+    """Render the view for a terminal of `width` by `height` cells, which must be at least 80 by 24.
 
-    A picture that is taller than its terminal cannot be redrawn. So a low one has no frames, and shows a fail-over in
-    place of the latencies.
+    A view that is taller than the terminal cannot be redrawn, so on a short terminal the frames are dropped and the
+    failover panel replaces the latencies.
     """
     members, latency, connect = members_panel(scene), latency_panel(scene, wide=width >= WIDE), scene.connect
     failover = [] if scene.failover is None else [failover_panel(scene.failover)]
@@ -193,7 +193,7 @@ def render(scene: Scene, width: int = WIDE, height: int = 100) -> RenderableType
 
 
 def unframed(panel: Panel) -> Group:
-    """The content of a panel, below a line with its title."""
+    """Render a panel with a title line instead of a frame."""
     parts = panel.renderable.renderables if isinstance(panel.renderable, Group) else [panel.renderable]
     below = [Text(str(panel.subtitle), style="dim", no_wrap=True)] if panel.subtitle else []
     title = Rule(Text(str(panel.title)), align="left", style=panel.border_style)
@@ -201,7 +201,7 @@ def unframed(panel: Panel) -> Group:
 
 
 def legend() -> Panel:
-    """What the words in the picture mean. It is printed once, so the part that is redrawn stays short."""
+    """Render the legend. It is printed only once, to keep the redrawn area short."""
     table = Table(box=None, show_header=False, pad_edge=False)
     table.add_column(style="bold", no_wrap=True)
     table.add_column()
@@ -211,7 +211,7 @@ def legend() -> Panel:
 
 
 def header(scene: Scene) -> Text:
-    """One line: what this is, and how long it has been running."""
+    """Render the title and the elapsed time."""
     clock = f"{scene.elapsed_s:.0f} s" if scene.seconds is None else f"{scene.elapsed_s:.0f} of {scene.seconds:.0f} s"
     line = Text(" tenure ", style="bold reverse")
     line.append("  three members, one leader, reads from memory", style="bold")
@@ -220,7 +220,7 @@ def header(scene: Scene) -> Text:
 
 
 def members_panel(scene: Scene) -> Panel:
-    """Every member in a row, and the sums below."""
+    """Render one row per member, followed by the totals."""
     table = Table(box=None, expand=True, pad_edge=False, header_style="dim")
     table.add_column("member", no_wrap=True)
     table.add_column("role", no_wrap=True)
@@ -250,7 +250,7 @@ def members_panel(scene: Scene) -> Panel:
 
 
 def sums(total: Totals) -> Table:
-    """The lease counters so far, summed over all members."""
+    """Render the lease counters, summed over all members."""
     reads = Text.assemble(
         (f"{total.hits:,}", "bold green"), " from memory   ", (f"{total.misses:,}", "bold yellow"), " asked a quorum"
     )
@@ -279,12 +279,12 @@ ROLE_STYLES = STYLES | {"stopped": "bold red", "down": "bold red", "silent": "ye
 
 
 def number(value: int | None, known: bool) -> Text:
-    """A number, dimmed if it is out of date."""
+    """Format a number, dimmed if it is out of date."""
     return Text("-" if value is None else f"{value:,}", style="" if known else "dim")
 
 
 def lease_cell(member: Member) -> Text:
-    """A bar that drains, for the leader, a leader that was stopped, and a follower with a grant."""
+    """Render the time left on a leader's lease (even if the leader is paused) or on a follower's grant."""
     duration = member.report.get("lease_duration_ns", 0)
     left = member.lease_left_ns
     if member.state in ("leader", "stopped") and left and duration:
@@ -297,7 +297,7 @@ def lease_cell(member: Member) -> Text:
 
 
 def lease_bar(left_ns: int, duration_ns: int, style: str, width: int = 16) -> Text:
-    """How much of a lease is left, to an eighth of a cell."""
+    """Draw the remaining lease time as a bar, with a resolution of an eighth of a cell."""
     eighths = min(width * 8, max(0, round(left_ns / duration_ns * width * 8)))
     bar = "█" * (eighths // 8) + ("", "▏", "▎", "▍", "▌", "▋", "▊", "▉")[eighths % 8]
     text = Text(bar, style=style)
@@ -306,7 +306,7 @@ def lease_bar(left_ns: int, duration_ns: int, style: str, width: int = 16) -> Te
 
 
 def latency_panel(scene: Scene, *, wide: bool = True) -> Panel:
-    """Median and 99th percentile of each call, on a logarithmic scale."""
+    """Render each call's median and 99th percentile on a logarithmic scale."""
     table = Table(box=None, expand=True, pad_edge=False, header_style="dim")
     table.add_column("call", no_wrap=True, min_width=max(len(name) for name, _, _ in CALLS.values()))
     table.add_column("median", justify="right", no_wrap=True, min_width=8)
@@ -314,24 +314,24 @@ def latency_panel(scene: Scene, *, wide: bool = True) -> Panel:
     table.add_column("calls", justify="right", no_wrap=True)
     table.add_column(scale_heading(), no_wrap=True)
     for kind, (name, meaning, style) in CALLS.items():
-        found = scene.latencies.get(kind, {})
+        summary = scene.latencies.get(kind, {})
         label = Text(name, style=f"bold {style}").append(f"  {meaning}" if wide else "", style="dim not bold")
         table.add_row(
             label,
-            short_duration(found.get("p50_ns")),
-            short_duration(found.get("p99_ns")),
-            f"{found.get('count', 0):,}",
-            span_bar(found, style),
+            short_duration(summary.get("p50_ns")),
+            short_duration(summary.get("p99_ns")),
+            f"{summary.get('count', 0):,}",
+            span_bar(summary, style),
         )
     lease, quorum = (scene.latencies.get(kind, {}).get("p50_ns", 0) for kind in ("lease_read", "linearizable_read"))
-    where = f"first three timed in member {scene.measured_in}" if scene.measured_in else "not measured yet"
+    subtitle = f"first three timed in member {scene.measured_in}" if scene.measured_in else "not measured yet"
     if lease and quorum:
-        where += f"; a lease read costs 1/{quorum / lease:,.0f} of a quorum read"
+        subtitle += f"; a lease read costs 1/{quorum / lease:,.0f} of a quorum read"
     return Panel(
         table,
         title="latency: █ median, ━ up to p99; each mark is 100 times slower",
         title_align="left",
-        subtitle=where,
+        subtitle=subtitle,
         subtitle_align="left",
         box=box.ROUNDED,
         border_style="dim",
@@ -342,7 +342,7 @@ SCALE_WIDTH = 30
 
 
 def column_of(duration_ns: float) -> int:
-    """The cell of a duration on the logarithmic scale."""
+    """Return the column for a duration on the logarithmic scale."""
     from math import log10
 
     low, high = (log10(end) for end in DECADES)
@@ -351,7 +351,7 @@ def column_of(duration_ns: float) -> int:
 
 
 def scale_heading() -> Text:
-    """The marks above the scale."""
+    """Render the tick labels above the scale."""
     cells = [" "] * (SCALE_WIDTH + 2)
     for mark, label in ((1e2, "100 ns"), (1e4, "10 µs"), (1e6, "1 ms")):
         for i, letter in enumerate("│" + label):
@@ -360,7 +360,7 @@ def scale_heading() -> Text:
 
 
 def span_bar(found: dict[str, int], style: str) -> Text:
-    """From the median to the 99th percentile."""
+    """Draw a bar from the median to the 99th percentile."""
     if "p50_ns" not in found:
         return Text("")
     first, last = column_of(found["p50_ns"]), column_of(found["p99_ns"])
@@ -369,7 +369,7 @@ def span_bar(found: dict[str, int], style: str) -> Text:
 
 
 def failover_panel(failover: Failover) -> Panel:
-    """A ruler with the leases of both leaders, and the story below it."""
+    """Render the timeline of both leaders' leases, followed by the list of events."""
     story = Table(box=None, show_header=False, pad_edge=False)
     story.add_column(justify="right", no_wrap=True)
     story.add_column()
@@ -385,7 +385,7 @@ def failover_panel(failover: Failover) -> Panel:
 
 
 def ruler(failover: Failover, width: int = 60) -> Text:
-    """The members' leases over time. The two bars never overlap."""
+    """Draw the old and the new leader's leases on a timeline. The two bars never overlap."""
     end_ns = max(3_000 * MS, (failover.first_lease_read_ns or now_ns()) - failover.stopped_ns + 500 * MS)
     shown_ns = min(end_ns, now_ns() - failover.stopped_ns)
 
@@ -415,7 +415,7 @@ def ruler(failover: Failover, width: int = 60) -> Text:
 
 
 def connect_panel(commands: Sequence[tuple[str, str]]) -> Panel:
-    """How to talk to the cluster from another terminal."""
+    """Render the commands for reaching the cluster from another terminal."""
     table = Table(box=None, show_header=False, pad_edge=False)
     table.add_column(style="dim", no_wrap=True)
     table.add_column(style="bold", overflow="fold")
@@ -428,7 +428,7 @@ def connect_panel(commands: Sequence[tuple[str, str]]) -> Panel:
 
 
 def plain_line(scene: Scene) -> str:
-    """The same facts as `name=value`, on one line."""
+    """Format the scene as one line of `name=value` pairs."""
     leader = next((member for member in scene.members if member.leads), None)
     report = {} if leader is None else leader.report
     total = scene.totals
@@ -448,20 +448,22 @@ def plain_line(scene: Scene) -> str:
         *(f"redis_{name}={count}" for name, count in total.redis.items() if name != "stale"),
     ]
     for kind in CALLS:
-        found = scene.latencies.get(kind, {})
-        if "p50_ns" in found:
-            facts.append(f"{kind}_p50_us={found['p50_ns'] / 1e3:.3f}")
-            facts.append(f"{kind}_p99_us={found['p99_ns'] / 1e3:.3f}")
+        summary = scene.latencies.get(kind, {})
+        if "p50_ns" in summary:
+            facts.append(f"{kind}_p50_us={summary['p50_ns'] / 1e3:.3f}")
+            facts.append(f"{kind}_p99_us={summary['p99_ns'] / 1e3:.3f}")
     return " ".join(facts)
 
 
 def read_table(latencies: dict[str, dict[str, int]]) -> list[str]:
-    """Return the lines of a table that compares lease reads with ReadIndex; none unless both were measured."""
+    """Return a table that compares lease reads with ReadIndex, as lines. Empty unless both were measured."""
     lease, quorum = (latencies.get(kind, {}) for kind in ("lease_read", "linearizable_read"))
     if not (lease.get("p50_ns") and quorum.get("p50_ns")):
         return []
     row = "{:<28}{:>10}{:>10}{:>10}".format
     lines = [row("read on the leader", "median", "p99", "calls")]
-    for name, found in (("lease read (from memory)", lease), ("ReadIndex (asks a majority)", quorum)):
-        lines.append(row(name, short_duration(found["p50_ns"]), short_duration(found["p99_ns"]), f"{found['count']:,}"))
+    for name, summary in (("lease read (from memory)", lease), ("ReadIndex (asks a majority)", quorum)):
+        lines.append(
+            row(name, short_duration(summary["p50_ns"]), short_duration(summary["p99_ns"]), f"{summary['count']:,}")
+        )
     return [*lines, f"At the median, ReadIndex takes {quorum['p50_ns'] / lease['p50_ns']:,.0f} times as long."]

@@ -39,7 +39,7 @@ ORDERS: dict[str, Callable[[Any, Any], bool]] = {
 
 
 def kind_of(value: Value) -> str:
-    """The name of a value's type."""
+    """Return the name of a value's type."""
     return next(iter(value))
 
 
@@ -56,7 +56,7 @@ def ordered(value: Value) -> tuple[str, Any] | None:
 
 
 def shortened(binary: Value, other: Value) -> Value:
-    """As much of a binary as a comparison with `other` needs. A request's large value is not decoded for every item."""
+    """Truncate a binary to what a comparison with `other` needs, to avoid decoding a large value for every item."""
     return {"B": binary["B"][: len(other["B"]) + 4]}
 
 
@@ -69,7 +69,7 @@ def bind(which: str, tree: Condition, substitutions: Substitutions) -> Predicate
         return lambda item: not predicate(item)
     predicates: list[Predicate] = []
     for condition in tree.conditions:
-        predicates.append(bind(which, condition, substitutions))  # noqa: PERF401 - one frame less for each level
+        predicates.append(bind(which, condition, substitutions))  # noqa: PERF401 - saves a stack frame per level
     wanted = isinstance(tree, syntax.Any)
 
     def joined(item: Item) -> bool:
@@ -82,26 +82,26 @@ def bind(which: str, tree: Condition, substitutions: Substitutions) -> Predicate
 
 
 def names(which: str, tree: Condition, substitutions: Substitutions) -> set[str]:
-    """The attributes that a condition reads."""
+    """Return the attributes that a condition reads."""
     found_names: set[str] = set()
-    waiting: list[Condition | Operand] = [tree]
-    while waiting:
-        one = waiting.pop()
-        if isinstance(one, Path):
-            found_names.add(str(substitutions.resolve(which, one)[0]))
-        elif isinstance(one, (syntax.Test, Call)):
-            waiting.extend(one.operands)
-        elif isinstance(one, syntax.Not):
-            waiting.append(one.condition)
-        elif not isinstance(one, Placeholder):
-            waiting.extend(one.conditions)
+    stack: list[Condition | Operand] = [tree]
+    while stack:
+        node = stack.pop()
+        if isinstance(node, Path):
+            found_names.add(str(substitutions.resolve(which, node)[0]))
+        elif isinstance(node, (syntax.Test, Call)):
+            stack.extend(node.operands)
+        elif isinstance(node, syntax.Not):
+            stack.append(node.condition)
+        elif not isinstance(node, Placeholder):
+            stack.extend(node.conditions)
     return found_names
 
 
 class TestBinder:
-    """Binds one test."""
+    """Builds the predicate for a single comparison or function call."""
 
-    __test__ = False  # pytest need not collect it
+    __test__ = False  # not a pytest test class
 
     def __init__(self, which: str, test: Test, substitutions: Substitutions) -> None:
         self.which = which
@@ -125,7 +125,7 @@ class TestBinder:
                     )
 
     def source(self, operand: Operand) -> Source:
-        """The function that finds an operand's value in an item."""
+        """Return the function that finds an operand's value in an item."""
         if isinstance(operand, Placeholder):
             value = self.substitutions.value(self.which, operand)
             return lambda _: value
@@ -142,14 +142,14 @@ class TestBinder:
         return lambda item: found(item, resolved)
 
     def size_of(self, value: Value) -> Source:
-        """The size of a value of the request, which must have one."""
+        """Bind `size` to a constant from the request, whose type must have a size."""
         size = counted(value)
         if size is None:
             raise wrong_operand(self.which, "size", value)
         return lambda _: size
 
     def allow(self, kinds: frozenset[str], *operands: int) -> None:
-        """Refuse request values whose type this test does not accept."""
+        """Reject request values whose type this test does not accept."""
         for at in operands or range(len(self.constants)):
             constant = self.constants[at]
             if constant is not None and kind_of(constant) not in kinds:
@@ -183,24 +183,24 @@ class TestBinder:
         return self.type_test()
 
     def comparison(self) -> Predicate:
-        """<, <=, > and >=."""
+        """Build the predicate for <, <=, > or >=."""
         self.allow(ORDERED)
         left, right = self.sources
         holds = ORDERS[self.operator]
 
         def predicate(item: Item) -> bool:
-            one, other = left(item), right(item)
-            if one is None or other is None or one.keys() != other.keys():
+            first, second = left(item), right(item)
+            if first is None or second is None or first.keys() != second.keys():
                 return False
-            if "B" in one:
-                one, other = shortened(one, other), shortened(other, one)
-            low, high = ordered(one), ordered(other)
+            if "B" in first:
+                first, second = shortened(first, second), shortened(second, first)
+            low, high = ordered(first), ordered(second)
             return low is not None and high is not None and holds(low[1], high[1])
 
         return predicate
 
     def between(self) -> Predicate:
-        """BETWEEN, whose bounds must make sense if both come from the request."""
+        """Build the predicate for BETWEEN, validating the bounds if both are constants."""
         self.allow(ORDERED)
         _, low, high = self.constants
         if low is not None and high is not None:
@@ -234,7 +234,7 @@ class TestBinder:
         return predicate
 
     def type_test(self) -> Predicate:
-        """attribute_type, whose second operand is the name of a type."""
+        """Build the predicate for attribute_type, whose second operand is a type name."""
         self.allow(frozenset({"S"}), 1)
         first, _ = self.sources
         constant = self.constants[1]
@@ -254,7 +254,7 @@ class TestBinder:
 
 
 def wrong_operand(which: str, name: str, value: Value) -> Exception:
-    """The error for a request value whose type an operator or function does not accept."""
+    """Build the error for a request value whose type an operator or function does not accept."""
     return complaint(
         which,
         "Incorrect operand type for operator or function; "

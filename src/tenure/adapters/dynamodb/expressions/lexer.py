@@ -37,7 +37,7 @@ class Token(NamedTuple):
 
 
 def complaint(which: str, reason: str) -> ApiError:
-    """The error for an invalid expression. `which` names the request parameter."""
+    """Build the error for an invalid expression. `which` names the request parameter."""
     return invalid(f"Invalid {which}: {reason}")
 
 
@@ -84,7 +84,7 @@ class Tokens:
         return token
 
     def word(self) -> str:
-        """The next token as a case-insensitive keyword; empty if it is not a word."""
+        """Return the next token as a case-insensitive keyword; empty if it is not a word."""
         token = self.tokens[self.at]
         return token.text.upper() if token.kind == "name" else ""
 
@@ -102,11 +102,11 @@ class Tokens:
             self.fail()
 
     def refused(self, reason: str) -> ApiError:
-        """An error that names this expression."""
+        """Build a validation error for this expression."""
         return complaint(self.which, reason)
 
     def fail(self, at: int | None = None) -> NoReturn:
-        """Refuse the token at `at`, or the next one, and show its context."""
+        """Raise a syntax error, with context, for the token at `at` (by default, the next one)."""
         at = self.at if at is None else at
         first, last = self.tokens[max(at - 1, 0)], self.tokens[min(at + 1, len(self.tokens) - 1)]
         near = self.text[first.start : last.end]

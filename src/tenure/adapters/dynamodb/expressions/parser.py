@@ -1,7 +1,7 @@
-"""One grammar for conditions, filters, key conditions, projections and updates.
+"""Parses condition, filter, key condition, projection and update expressions.
 
-Conditions are parsed with an explicit stack, so parentheses cost no recursion; operators are counted, so a
-tree is never deeper than their limit. Trees are cached by their text.
+Conditions are parsed with an explicit stack, so nested parentheses need no recursion. The limit on operators also
+bounds a tree's depth. Trees are cached by their text.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ KEPT = 1024  # cached trees of each kind
 
 COMPARISONS = frozenset({"=", "<>", "<", "<=", ">", ">="})
 TESTS = {"attribute_exists": 1, "attribute_not_exists": 1, "attribute_type": 2, "begins_with": 2, "contains": 2}
-OF_PATHS = frozenset({"attribute_exists", "attribute_not_exists"})  # the others also take a value of the request
+OF_PATHS = frozenset({"attribute_exists", "attribute_not_exists"})  # other functions also accept a value
 VALUES = {"if_not_exists": 2, "list_append": 2}
 STRENGTH = {"OR": 1, "AND": 2, "NOT": 3}
 SECTIONS = ("SET", "REMOVE", "ADD", "DELETE")
@@ -40,7 +40,7 @@ def condition(which: str, text: str) -> Condition:
 
 @lru_cache(KEPT)
 def projection(which: str, text: str) -> tuple[Path, ...]:
-    """The paths of a projection."""
+    """Parse a projection into its paths."""
     parser = Parser(Tokens(which, text))
     paths = [parser.path()]
     while parser.tokens.took(","):
@@ -51,7 +51,7 @@ def projection(which: str, text: str) -> tuple[Path, ...]:
 
 @lru_cache(KEPT)
 def update(which: str, text: str) -> tuple[Action, ...]:
-    """The changes of an update."""
+    """Parse an update into its actions."""
     return Parser(Tokens(which, text)).update()
 
 
@@ -87,7 +87,7 @@ class Parser:
                 self.count()
                 continue
             ready.append(self.test())
-            while tokens.next.text == ")" and any(one.operator == "(" for one in waiting):
+            while tokens.next.text == ")" and any(entry.operator == "(" for entry in waiting):
                 while waiting[-1].operator != "(":
                     join(waiting.pop().operator, ready)
                 pair = (waiting.pop().at, tokens.at)
@@ -113,7 +113,7 @@ class Parser:
         return tree
 
     def test(self) -> Test:
-        """A test: x (= <> < <= > >=) x | x BETWEEN x AND x | x IN (x, ...) | function(x, ...)."""
+        """Read a test: x (= <> < <= > >=) x | x BETWEEN x AND x | x IN (x, ...) | function(x, ...)."""
         tokens = self.tokens
         at = tokens.at
         if tokens.next.kind == "name" and tokens.tokens[at + 1].text == "(" and tokens.next.text != "size":
@@ -144,7 +144,7 @@ class Parser:
         return tokens.fail(tokens.at if token.kind == "end" else tokens.at - 1)
 
     def function_test(self) -> Test:
-        """A function that is true or false by itself."""
+        """Read a call to a boolean function."""
         tokens = self.tokens
         name = tokens.take().text
         tokens.take()
@@ -161,11 +161,11 @@ class Parser:
 
     def operands(self) -> tuple[Operand, ...]:
         """Read a comma-separated list, including its closing parenthesis."""
-        found = [self.operand()]
+        operands = [self.operand()]
         while self.tokens.took(","):
-            found.append(self.operand())
+            operands.append(self.operand())
         self.tokens.expect(")")
-        return tuple(found)
+        return tuple(operands)
 
     def operand(self) -> Operand:
         """Read an operand: path | :value | size(path or :value)."""
@@ -189,7 +189,7 @@ class Parser:
         return self.path()
 
     def measured(self) -> Operand:
-        """Read what `size` measures: path | :value."""
+        """Read the argument of `size`: path | :value."""
         tokens = self.tokens
         if tokens.next.kind == "value":
             return Placeholder(tokens.take().text)
@@ -219,7 +219,7 @@ class Parser:
         return Path(tuple(parts))
 
     def name(self) -> str:
-        """One step of a path: a bare name or an alias."""
+        """Read one path element: a bare name or an alias."""
         tokens = self.tokens
         token = tokens.next
         if token.kind == "alias":
@@ -249,7 +249,7 @@ class Parser:
         return tuple(actions)
 
     def action(self, section: str) -> Action:
-        """One change of a section."""
+        """Read one action in a SET, REMOVE, ADD or DELETE section."""
         tokens = self.tokens
         path = self.path()
         if section == "REMOVE":
@@ -299,7 +299,7 @@ class Parser:
         return value
 
     def value_function(self) -> Call:
-        """if_not_exists(path, v) or list_append(v, v)."""
+        """Read if_not_exists(path, v) or list_append(v, v)."""
         tokens = self.tokens
         name = tokens.take().text
         tokens.take()
@@ -322,18 +322,18 @@ class Parser:
         return Call(name, tuple(operands))
 
     def refuse_lists(self, *operands: Operand) -> None:
-        """Refuse list_append as an operand: it is only allowed as the whole right side of SET."""
+        """Reject list_append as an operand: it is only allowed as the whole right side of SET."""
         if any(isinstance(operand, Call) and operand.function == "list_append" for operand in operands):
             raise self.misused("list_append")
 
     def misused(self, name: str) -> ApiError:
-        """The error for a known function in a position where it is not allowed."""
+        """Build the error for a known function in a position where it is not allowed."""
         return self.tokens.refused(
             f"The function is not allowed to be used this way in an expression; function: {name}"
         )
 
     def check_number(self, name: str, operands: tuple[Operand, ...] | list[Operand], wanted: int) -> None:
-        """Refuse a function that was given too few or too many operands."""
+        """Reject a function that was given too few or too many operands."""
         if len(operands) != wanted:
             raise self.tokens.refused(
                 "Incorrect number of operands for operator or function; "
@@ -341,7 +341,7 @@ class Parser:
             )
 
     def count(self) -> None:
-        """Count an operator or a function, and refuse one too many."""
+        """Count an operator or function, and enforce the limit."""
         self.operators += 1
         if self.operators > MAX_OPERATORS:
             raise self.tokens.refused(f"The expression contains too many operators; operator count: {self.operators}")
@@ -353,7 +353,7 @@ class Parser:
 
 
 def is_sum(operand: Operand) -> bool:
-    """Whether it is a sum or a difference, which cannot be an operand."""
+    """Whether `operand` is a sum or difference, which cannot be nested in another operation."""
     return isinstance(operand, Call) and operand.function in {"+", "-"}
 
 

@@ -58,8 +58,8 @@ class PathTree(Generic[T]):
         self.planted.append(resolved)
 
     def overlap_error(self, how: str, common: ResolvedPath, resolved: ResolvedPath) -> Exception:
-        """The error for `resolved` and an earlier path that shares the prefix `common`."""
-        other = next(one for one in self.planted if one[: len(common)] == common)
+        """Build the error for `resolved` and an earlier path that shares the prefix `common`."""
+        other = next(path for path in self.planted if path[: len(common)] == common)
         return complaint(
             self.which,
             f"Two document paths {how} with each other; must remove or rewrite one of these paths; "
@@ -90,7 +90,7 @@ def project(item: Item, branch: Branch[T]) -> Item:
     """Return the parts of an item that the paths select, inside their parents. Missing parts are left out."""
     chosen: Item = {}
     branches = branch.branches
-    if len(branches) > len(item) + FEW_NAMES:  # AttributesToGet may list any number
+    if len(branches) > len(item) + FEW_NAMES:  # AttributesToGet can be arbitrarily long
         branches = {name: branches[name] for name in item if name in branches}
     for name, inner in branches.items():
         value = item.get(name)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""A request's expression attribute names and values. All that are used must be defined, and the reverse."""
+"""A request's expression attribute names and values. Each must be both defined and used."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ class Substitutions:
             raise invalid("ExpressionAttributeNames must not be empty")
         if values is not None and not values:
             raise invalid("ExpressionAttributeValues must not be empty")
-        for name, meant in self.names.items():
+        for name, attribute in self.names.items():
             if ALIAS.fullmatch(name) is None:
                 raise invalid(f'ExpressionAttributeNames contains invalid key: Syntax error; key: "{name}"')
-            check_name(meant)
+            check_name(attribute)
         for name, value in self.values.items():
             if PLACEHOLDER.fullmatch(name) is None:
                 raise invalid(f'ExpressionAttributeValues contains invalid key: Syntax error; key: "{name}"')
@@ -58,7 +58,7 @@ class Substitutions:
         return tuple([self.name(which, part) if isinstance(part, Alias) else part for part in path.parts])
 
     def name(self, which: str, alias: Alias) -> str:
-        """The attribute's name that `alias` stands for."""
+        """Return the attribute's name that `alias` stands for."""
         name = self.names.get(alias)
         if name is None:
             raise complaint(
@@ -69,7 +69,7 @@ class Substitutions:
         return name
 
     def value(self, which: str, placeholder: Placeholder) -> Value:
-        """The value that `placeholder` stands for."""
+        """Return the value that `placeholder` stands for."""
         value = self.values.get(placeholder.name)
         if value is None:
             raise complaint(
@@ -80,7 +80,7 @@ class Substitutions:
         return value
 
     def finish(self) -> None:
-        """Refuse names and values that no expression has used."""
+        """Reject names and values that no expression has used."""
         for member, given in (("Names", self.names), ("Values", self.values)):
             unused = [name for name in given if name not in self.used]
             if unused:

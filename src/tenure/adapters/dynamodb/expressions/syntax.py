@@ -1,6 +1,6 @@
-"""The parser's output: small immutable trees that know nothing of the request's names and values.
+"""The parser's output: small immutable trees that are independent of a request's names and values.
 
-So requests with the same expression share a tree. The `bind` functions add each request's names and values.
+Requests with the same expression can therefore share a tree. The `bind` functions add the names and values.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ __all__ = ["Action", "Alias", "All", "Any", "Call", "Condition", "Not", "Operand
 
 
 class Alias(str):
-    """A name of ExpressionAttributeNames, with its `#`."""
+    """A key in ExpressionAttributeNames, including its `#`."""
 
     __slots__ = ()
 
@@ -26,7 +26,7 @@ class Path:
 
 @dataclass(frozen=True, slots=True)
 class Placeholder:
-    """A name of ExpressionAttributeValues, with its `:`."""
+    """A key in ExpressionAttributeValues, including its `:`."""
 
     name: str
 
@@ -44,7 +44,7 @@ Operand: TypeAlias = Path | Placeholder | Call
 
 @dataclass(frozen=True, slots=True)
 class Test:
-    """A comparison or a function that is true or false."""
+    """A comparison or a call to a boolean function."""
 
     operator: str
     operands: tuple[Operand, ...]
@@ -59,14 +59,14 @@ class Not:
 
 @dataclass(frozen=True, slots=True)
 class All:
-    """True if all are."""
+    """True if all of the conditions are true."""
 
     conditions: tuple[Condition, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Any:
-    """True if one of them is."""
+    """True if any of the conditions is true."""
 
     conditions: tuple[Condition, ...]
 

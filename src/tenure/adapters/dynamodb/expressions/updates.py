@@ -29,7 +29,7 @@ __all__ = ["ATTRIBUTE_UPDATES", "Change", "Update", "bind", "item_too_large", "w
 Maker: TypeAlias = Callable[[Item, Value | None], Value | None]
 
 SETS = frozenset({"SS", "NS", "BS"})
-FEW_CHANGES = 8  # the values of more are measured one by one
+FEW_CHANGES = 8  # with more changes than this, check the size after each one
 ATTRIBUTE_UPDATES = "AttributeUpdates"  # the legacy parameter that UpdateExpression replaced
 
 
@@ -41,16 +41,17 @@ class Change(NamedTuple):
 
 
 class Allowance:
-    """The size that the new values of one update may still take.
+    """The remaining size budget for one update's new values.
 
-    Each change may copy the same large value. Measuring only the finished item would cost hundreds of times its limit.
+    Every change could copy the same large value, so an item that is only measured at the end could be hundreds of times
+    over the limit.
     """
 
     def __init__(self) -> None:
         self.left = MAX_ITEM_BYTES
 
     def charging(self, change: Change) -> Change:
-        """The same change, but it refuses a value that does not fit any more."""
+        """Wrap a change so that it raises if its value exceeds the remaining budget."""
 
         def make(old: Item, current: Value | None) -> Value | None:
             value = change.make(old, current)
@@ -126,7 +127,7 @@ def renewed(value: Value | None, branch: Branch[Change], old: Item) -> Value | N
     elements: list[Value | None] = list(value["L"])
     length = len(elements)
     for index in sorted(branch.branches, key=list_index):
-        if index < length:  # type: ignore[operator] # a name was refused by the key
+        if index < length:  # type: ignore[operator] # `list_index` has rejected names
             elements[index] = renewed(elements[index], branch.branches[index], old)  # type: ignore[index]
         else:
             elements.append(renewed(None, branch.branches[index], old))
@@ -141,17 +142,17 @@ def list_index(part: str | int) -> int:
 
 
 def item_too_large() -> Exception:
-    """The error for an update whose result is above the size limit."""
+    """Build the error for an update whose result is above the size limit."""
     return invalid("Item size to update has exceeded the maximum allowed size")
 
 
 def wrong_path() -> Exception:
-    """A parent is missing, or of another type."""
+    """Build the error for a path whose parent is missing or has the wrong type."""
     return invalid("The document path provided in the update expression is invalid for update")
 
 
 def wrong_type(which: str) -> Exception:
-    """The error for an attribute whose type does not fit the update."""
+    """Build the error for an attribute whose type does not fit the update."""
     if which == ATTRIBUTE_UPDATES:
         return invalid("Type mismatch for attribute to update")
     return invalid("An operand in the update expression has an incorrect data type")
@@ -185,7 +186,7 @@ def bound(which: str, action: Action, substitutions: Substitutions) -> tuple[Res
 
 
 def added(which: str, current: Value | None, value: Value) -> Value:
-    """A number increased, or a set with more members."""
+    """Apply ADD: increment a number, or add members to a set."""
     if current is None:
         return value
     if current.keys() != value.keys():
@@ -197,7 +198,7 @@ def added(which: str, current: Value | None, value: Value) -> Value:
 
 
 def without(which: str, current: Value | None, value: Value) -> Value | None:
-    """A set with fewer members; None if none is left."""
+    """Apply DELETE: remove members from a set. Returns None if the set becomes empty."""
     if current is None:
         return None
     if current.keys() != value.keys():
@@ -208,7 +209,7 @@ def without(which: str, current: Value | None, value: Value) -> Value | None:
 
 
 def in_order(kind: str, members: set[str]) -> list[str]:
-    """The members of a set in their canonical order."""
+    """Return the members of a set in their canonical order."""
     return sorted(members, key=numbers.decimal if kind == "NS" else None)
 
 
@@ -223,7 +224,7 @@ def new_value(which: str, operand: Operand, substitutions: Substitutions) -> Cal
     name = operand.function
     first, second = operand.operands
     if name == "if_not_exists":
-        resolved = substitutions.resolve(which, first)  # type: ignore[arg-type] # the parser wants a path there
+        resolved = substitutions.resolve(which, first)  # type: ignore[arg-type] # the parser guarantees a path
         default = new_value(which, second, substitutions)
         return lambda old: default(old) if (value := found(old, resolved)) is None else value
     wanted = "L" if name == "list_append" else "N"
@@ -237,18 +238,18 @@ def new_value(which: str, operand: Operand, substitutions: Substitutions) -> Cal
     left, right = new_value(which, first, substitutions), new_value(which, second, substitutions)
 
     def joined(old: Item) -> Value:
-        one, other = left(old), right(old)
-        if wanted not in one or wanted not in other:
+        left_value, right_value = left(old), right(old)
+        if wanted not in left_value or wanted not in right_value:
             raise wrong_type(which)
         if name == "list_append":
-            return {"L": one["L"] + other["L"]}
-        return {"N": (numbers.add if name == "+" else numbers.subtract)(one["N"], other["N"])}
+            return {"L": left_value["L"] + right_value["L"]}
+        return {"N": (numbers.add if name == "+" else numbers.subtract)(left_value["N"], right_value["N"])}
 
     return joined
 
 
 def present(value: Value | None) -> Value:
-    """Return a value that an update reads. It must exist."""
+    """Return an operand's value, or raise if the attribute does not exist."""
     if value is None:
         raise invalid("The provided expression refers to an attribute that does not exist in the item")
     return value
