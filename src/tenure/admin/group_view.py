@@ -158,13 +158,15 @@ def lapses_of_group(reports: list[dict[str, Any]]) -> list[dict[str, Any]]:
     A leader change can be reported twice: the old leader knows why its lease ended, and the new one knows when the
     group had a lease again.
     """
-    reported = [one | {"holder": report["member_id"]} for report in reports for one in report.get("lapses", ())]
-    lapses = [one for one in reported if one["cause"] not in SUCCESSIONS]
-    last_of_term = {(one.get("group"), one["term"]): one for one in lapses if one["next_leader"] != one["holder"]}
-    for succession in (one for one in reported if one["cause"] in SUCCESSIONS):
+    reported = [lapse | {"holder": report["member_id"]} for report in reports for lapse in report.get("lapses", ())]
+    lapses = [lapse for lapse in reported if lapse["cause"] not in SUCCESSIONS]
+    last_of_term = {
+        (lapse.get("group"), lapse["term"]): lapse for lapse in lapses if lapse["next_leader"] != lapse["holder"]
+    }
+    for succession in (lapse for lapse in reported if lapse["cause"] in SUCCESSIONS):
         if own := last_of_term.get((succession.get("group"), succession["term"])):
             own |= {name: succession[name] for name in ("ago_s", "duration_s", "next_leader")}
             own["quorum_reads"] += succession["quorum_reads"]
         else:
             lapses.append(succession | {"holder": None})
-    return sorted(lapses, key=lambda one: one["ago_s"])
+    return sorted(lapses, key=lambda lapse: lapse["ago_s"])

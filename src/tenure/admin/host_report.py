@@ -59,9 +59,9 @@ def history_of(groups: Sequence[GroupEngine]) -> dict[str, Any]:
     histories = [group.history() for group in groups]
     if len(histories) == 1:
         return histories[0]
-    lapses = [one | {"group": number} for number, history in enumerate(histories) for one in history["lapses"]]
+    lapses = [lapse | {"group": number} for number, history in enumerate(histories) for lapse in history["lapses"]]
     return {
-        "lapses": sorted(lapses, key=lambda one: one["began_ns"])[-MAX_LAPSES:],
+        "lapses": sorted(lapses, key=lambda lapse: lapse["began_ns"])[-MAX_LAPSES:],
         "histograms": {
             name: summed([history["histograms"][name] for history in histories]) for name in histories[0]["histograms"]
         },

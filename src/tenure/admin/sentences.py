@@ -183,8 +183,10 @@ def replacement_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
 
 def version_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     """List the members that run each version, unless all run the same one."""
-    found: dict[str, list[int]] = {}
+    by_version: dict[str, list[int]] = {}
     for report in reports:
         if "version" in report:
-            found.setdefault(report["version"], []).append(report["member_id"])
-    return [f"{', '.join(map(str, ids))}: version {version}" for version, ids in found.items() if len(found) > 1]
+            by_version.setdefault(report["version"], []).append(report["member_id"])
+    return [
+        f"{', '.join(map(str, ids))}: version {version}" for version, ids in by_version.items() if len(by_version) > 1
+    ]

@@ -247,14 +247,14 @@ def check_snapshots(result: CheckResult, cluster_id: bytes, groups: dict[int, Re
             result.damage.append(Finding(result.directory, None, message))
 
 
-def joins(found: RecoveredGroup | None, index: int, term: int) -> bool:
+def joins(recovered: RecoveredGroup | None, index: int, term: int) -> bool:
     """Whether the log continues where this snapshot ends."""
-    if found is None:
+    if recovered is None:
         return False
-    base = 0 if found.snapshot is None else found.snapshot.index
-    if found.snapshot is not None and index == base:
-        return term == found.snapshot.term
-    return base < index <= base + len(found.entries) and found.entries[index - base - 1].term == term
+    base = 0 if recovered.snapshot is None else recovered.snapshot.index
+    if recovered.snapshot is not None and index == base:
+        return term == recovered.snapshot.term
+    return base < index <= base + len(recovered.entries) and recovered.entries[index - base - 1].term == term
 
 
 def lines_of(result: CheckResult) -> Iterator[str]:

@@ -142,10 +142,10 @@ def members_table(answer: dict[str, Any]) -> Table:
     return table
 
 
-def role(one: dict[str, Any]) -> str:
+def role(member: dict[str, Any]) -> str:
     """Return a member's role in the configuration."""
-    if one["voter"]:
+    if member["voter"]:
         return "voter"
-    if one["learner"]:
+    if member["learner"]:
         return "learner"
-    return "leaving" if one["outgoing"] else "-"
+    return "leaving" if member["outgoing"] else "-"

@@ -143,9 +143,9 @@ def status(
         if any("groups" in report for report in reports.values()):
             click.secho(OF_GROUPS, dim=True, err=True)
         errors = (error_line(address, report["error"]) for address, report in reports.items() if "error" in report)
-        found = reports.values()
+        all_reports = reports.values()
         hints = (UNASKED.format_map(member) for member in unasked)
-        sentences = [lines(found) for lines in (notice_lines, unreachable_lines, version_lines)]
+        sentences = [lines(all_reports) for lines in (notice_lines, unreachable_lines, version_lines)]
         sentences += [lines(cluster.values()) for cluster in clusters for lines in (job_lines, problem_lines)]
         for group, cluster in by_cluster(reports).items():
             prefix = "" if group is None else f"group {group[1]}: "

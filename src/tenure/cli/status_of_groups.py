@@ -115,9 +115,9 @@ def groups_table(reports: Reports) -> Table | None:
         table.add_column(name, justify="left" if name in ("group", "slots") else "right")
     asked, unasked = by_cluster(reports), unasked_leaders(reports)
     for group, described in sorted(groups.items()):
-        answers = [one for one in asked.get(group, {}).values() if "keys" in one]
-        newest = max(answers, key=lambda one: one["data_version"], default=None)
-        leaders = sorted((one["term"], one["member_id"]) for one in answers if one["state"] == "leader")
+        answers = [report for report in asked.get(group, {}).values() if "keys" in report]
+        newest = max(answers, key=lambda report: report["data_version"], default=None)
+        leaders = sorted((report["term"], report["member_id"]) for report in answers if report["state"] == "leader")
         leader = leaders[-1][1] if leaders else unasked.get(group)
         table.add_row(
             str(group[1]),

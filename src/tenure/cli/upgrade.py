@@ -57,14 +57,14 @@ def convert(directory: str, *, dry_run: bool) -> Upgraded | None:
         )
 
 
-def summary(made: Upgraded | None) -> str:
+def summary(result: Upgraded | None) -> str:
     """Describe the result in one line."""
-    if made is None:
+    if result is None:
         return "nothing to do"
-    content = "the log of a state machine in Python" if made.keys is None else f"{made.keys:,} keys"
-    details = f"member {made.member_id}, {content}, up to entry {made.last_index:,}"
+    content = "the log of a state machine in Python" if result.keys is None else f"{result.keys:,} keys"
+    details = f"member {result.member_id}, {content}, up to entry {result.last_index:,}"
     return (
         f"can be converted: {details}"
-        if made.kept is None
-        else f"converted: {details}; the old files are in {made.kept}"
+        if result.kept is None
+        else f"converted: {details}; the old files are in {result.kept}"
     )

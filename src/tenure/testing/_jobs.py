@@ -82,39 +82,39 @@ class DrivenScheduler(Scheduler):
 
     def wake(self, name: str, *, for_lifespan: bool = False) -> None:
         """Run a job in response to `run_now`. As in production, a failure is logged instead of raised."""
-        known = self.declared[name]
-        self.backend.send(commands.delete([known.plan.request_key]), None)
+        job = self.declared[name]
+        self.backend.send(commands.delete([job.plan.request_key]), None)
 
         def run() -> None:
             try:
-                self.run(known, self.backend.date_ms())
+                self.run(job, self.backend.date_ms())
             except Exception:  # noqa: BLE001 - it is logged
                 logger.exception("schedule %r: the run failed", name)
 
-        if known.needs_callers_loop():
+        if job.needs_callers_loop():
             asyncio.get_running_loop().run_in_executor(None, run)
         else:
             run()
 
-    def run(self, known: Declared, due_ms: int) -> Any:
+    def run(self, job: Declared, due_ms: int) -> Any:
         """Run a job once and record the run. Returns the function's result, or raises its exception."""
-        if known.needs_callers_loop():
+        if job.needs_callers_loop():
             raise InvalidArgument(OWN_LOOP)
         self._token += 1
-        record = known.plan.record(Record(due_ms, "running", 1, self._token))
-        self._write(known, record)
+        record = job.plan.record(Record(due_ms, "running", 1, self._token))
+        self._write(job, record)
         try:
-            result = known.call(Run(date_of(due_ms, known.plan.zone), 1, record.token, Flag(), Flag()))
-            result = finished(result, known.loop) if inspect.isawaitable(result) else result
+            result = job.call(Run(date_of(due_ms, job.plan.zone), 1, record.token, Flag(), Flag()))
+            result = finished(result, job.loop) if inspect.isawaitable(result) else result
         except BaseException as error:
             with contextlib.suppress(Timeout):  # do not mask the job's own error
-                self._write(known, replace(record, state="failed", error=f"{type(error).__name__}: {error}"))
+                self._write(job, replace(record, state="failed", error=f"{type(error).__name__}: {error}"))
             raise
-        self._write(known, replace(record, state="done"))
+        self._write(job, replace(record, state="done"))
         return result
 
-    def _write(self, known: Declared, record: Record) -> None:
-        self.backend.send(commands.set(known.plan.key, record.encode(), None, None), None)
+    def _write(self, job: Declared, record: Record) -> None:
+        self.backend.send(commands.set(job.plan.key, record.encode(), None, None), None)
 
 
 def finished(awaitable: Awaitable[Any], loop: asyncio.AbstractEventLoop | None) -> Any:

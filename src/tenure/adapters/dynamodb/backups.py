@@ -54,11 +54,13 @@ def describe_continuous_backups(request: shapes.OfTable, _: RequestContext) -> R
 def update_continuous_backups(request: shapes.UpdateContinuousBackups, _: RequestContext) -> Write:
     """Store the point-in-time recovery setting."""
     name = table_name(request.table_name)
-    wanted = request.point_in_time_recovery_specification
+    specification = request.point_in_time_recovery_specification
 
     def work(writer: Writer) -> Answer:
         table = known(writer, name)
-        days = (wanted.recovery_period_in_days or MAX_DAYS) if wanted.point_in_time_recovery_enabled else 0
+        days = (
+            (specification.recovery_period_in_days or MAX_DAYS) if specification.point_in_time_recovery_enabled else 0
+        )
         table = replace(table, recovery_days=days)
         save_table(writer, table)
         return {"ContinuousBackupsDescription": described(table)}

@@ -44,7 +44,7 @@ def batch_get_item(request: BatchGetItem, _: RequestContext) -> Read:
         raise invalid("The requestItems parameter is required for BatchGetItem")
     if sum(len(table_request.keys) for table_request in request.request_items.values()) > MAX_READS:
         raise invalid("Too many items requested for the BatchGetItem call")
-    wanted = {name: clauses.wanted(table_request) for name, table_request in request.request_items.items()}
+    projections = {name: clauses.wanted(table_request) for name, table_request in request.request_items.items()}
     for table_request in request.request_items.values():
         for key in table_request.keys:
             settle_item(key)
@@ -70,7 +70,7 @@ def batch_get_item(request: BatchGetItem, _: RequestContext) -> Read:
                 size += bytes_read
                 bill.add(table, read_units(bytes_read, consistent=bool(table_request.consistent_read)))
                 if record is not None:
-                    branch = wanted[given_name]
+                    branch = projections[given_name]
                     items.append(values.raw(record) if branch is None else project(values.load(record), branch))
         return bill.on_many({"Responses": responses, "UnprocessedKeys": unprocessed})
 

@@ -200,16 +200,16 @@ def tokened_once(
     Otherwise it is deleted with the rest of its period, up to ten minutes later.
     """
     digest = digest_of(token.encode())
-    meant = digest_of(content)
+    content_digest = digest_of(content)
     ttl = {"ttl_ms": TOKENS.period_s * 1000} if expires else {}
 
     def once(writer: Writer) -> bytes:
         stored_digest = TOKENS.find(writer, now, digest)
         if stored_digest is None:
             answer = ENCODER.encode(work(writer))
-            writer.put(TOKENS.key(TOKENS.period(now), digest), meant, **ttl)
+            writer.put(TOKENS.key(TOKENS.period(now), digest), content_digest, **ttl)
             return answer
-        if stored_digest != meant:
+        if stored_digest != content_digest:
             raise ApiError(
                 "IdempotentParameterMismatchException",
                 "The request uses the same client token as a previous, but non-identical request. "

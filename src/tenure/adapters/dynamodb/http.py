@@ -252,12 +252,12 @@ class Connection(asyncio.Protocol):
         """Respond before the request is complete, and close the connection."""
         self.last_words(written(response, keep=False))
 
-    def last_words(self, words: bytes) -> None:
+    def last_words(self, data: bytes) -> None:
         """Send a final response, and delay closing: a client that is still sending would otherwise lose it."""
         self.closing = True
         self.forget()
         if self.transport is not None:
-            self.transport.write(words)
+            self.transport.write(data)
             if self.transport.can_write_eof():
                 self.transport.write_eof()
             self.loop.call_later(LINGER_S, self.transport.close)

@@ -27,7 +27,7 @@ def get_item(request: GetItem, _: RequestContext) -> Read:
     """Read one item, or a projection of it."""
     name = table_name(request.table_name)
     key = settle_item(request.key)
-    wanted = clauses.wanted(request)
+    projection = clauses.wanted(request)
     consistent = bool(request.consistent_read)
 
     def work(reader: Reader) -> Answer:
@@ -36,7 +36,7 @@ def get_item(request: GetItem, _: RequestContext) -> Read:
         record = reader.get(table.store_key(key))
         answer: Answer = {}
         if record is not None:
-            answer["Item"] = values.raw(record) if wanted is None else project(values.load(record), wanted)
+            answer["Item"] = values.raw(record) if projection is None else project(values.load(record), projection)
         bill = Bill(request.return_consumed_capacity)
         bill.add(table, read_units(0 if record is None else values.recorded_size(record), consistent=consistent))
         return bill.on(answer)
@@ -88,15 +88,15 @@ def check_returned(request: SingleWrite) -> None:
 
 def single(request: SingleWrite, context: RequestContext, write: ItemWrite) -> Write:
     """Build the operation for a write outside of a batch or transaction."""
-    wanted = request.return_values or "NONE"
+    return_values = request.return_values or "NONE"
     bill_wanted = request.return_consumed_capacity
-    know_old = wanted != "NONE" or isinstance(write, UpdateWithin)
+    know_old = return_values != "NONE" or isinstance(write, UpdateWithin)
 
     def work(writer: Writer) -> Answer:
         pending = write.prepare(writer, know_old=know_old)
         pending.carry_out(writer, context.now)
         answer: Answer = {}
-        if wanted != "NONE" and (attributes := returned(wanted, write, pending)):
+        if return_values != "NONE" and (attributes := returned(return_values, write, pending)):
             answer["Attributes"] = attributes
         if request.return_item_collection_metrics == "SIZE" and any(
             not index.everywhere for index in pending.table.indexes

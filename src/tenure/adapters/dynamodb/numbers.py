@@ -47,20 +47,20 @@ def decimal(text: str) -> Decimal:
     return Decimal(text)
 
 
-def add(one: str, other: str) -> str:
+def add(left: str, right: str) -> str:
     """Add two canonical numbers exactly."""
-    return calculated(EXACT.add, one, other)
+    return calculated(EXACT.add, left, right)
 
 
-def subtract(one: str, other: str) -> str:
+def subtract(left: str, right: str) -> str:
     """Subtract two canonical numbers exactly."""
-    return calculated(EXACT.subtract, one, other)
+    return calculated(EXACT.subtract, left, right)
 
 
-def calculated(operation: Callable[[Decimal, Decimal], Decimal], one: str, other: str) -> str:
+def calculated(operation: Callable[[Decimal, Decimal], Decimal], left: str, right: str) -> str:
     """Apply an operation to two canonical numbers. Raises `ApiError` if the result cannot be stored exactly."""
     try:
-        return plain(operation(decimal(one), decimal(other)))
+        return plain(operation(decimal(left), decimal(right)))
     except Subnormal as error:
         raise out_of_range(error) from None
     except DecimalException:  # AWS reports too many digits the same way

@@ -277,24 +277,24 @@ def with_index_update(writer: Writer, table: Table, request: shapes.UpdateTable,
     named = update.delete or update.update
     if named is None:
         raise invalid(f"{START}One of GlobalSecondaryIndexUpdate's members must be given")
-    found = next((index for index in table.indexes if index.everywhere and index.name == named.index_name), None)
-    if found is None:
+    target = next((index for index in table.indexes if index.everywhere and index.name == named.index_name), None)
+    if target is None:
         raise not_found()
-    others = tuple(index for index in table.indexes if index is not found)
+    others = tuple(index for index in table.indexes if index is not target)
     if update.delete is not None:
-        drop_number(writer, found.number)
+        drop_number(writer, target.number)
         used = {*table.key.names(), *(name for index in others for name in index.key.names())}
         return replace(table, indexes=others, kinds={name: kind for name, kind in table.kinds.items() if name in used})
     settings = update.update
     assert settings is not None
     throughput = settings.provisioned_throughput
     changed = replace(
-        found,
-        units=found.units if throughput is None else definitions.units_of(throughput),
-        most_requests=definitions.most_requests_of(settings.on_demand_throughput, found.most_requests),
-        warm_units=definitions.warm_units_of(settings.warm_throughput, found.warm_units),
+        target,
+        units=target.units if throughput is None else definitions.units_of(throughput),
+        most_requests=definitions.most_requests_of(settings.on_demand_throughput, target.most_requests),
+        warm_units=definitions.warm_units_of(settings.warm_throughput, target.warm_units),
     )
-    return replace(table, indexes=tuple(changed if index is found else index for index in table.indexes))
+    return replace(table, indexes=tuple(changed if index is target else index for index in table.indexes))
 
 
 def update_time_to_live(request: shapes.UpdateTimeToLive, _: RequestContext) -> Write:

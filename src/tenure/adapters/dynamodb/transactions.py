@@ -88,9 +88,9 @@ def cancelled(reasons: list[dict[str, Any]]) -> ApiError:
     )
 
 
-def write_of(one: TransactWriteItem) -> ItemWrite:
+def write_of(entry: TransactWriteItem) -> ItemWrite:
     """Validate one transaction action and convert it to a write."""
-    given = [action for action in (one.put, one.delete, one.update, one.condition_check) if action is not None]
+    given = [action for action in (entry.put, entry.delete, entry.update, entry.condition_check) if action is not None]
     if len(given) != 1:
         raise invalid(
             "TransactItems can only contain one of Check, Put, Update or Delete"
@@ -99,38 +99,38 @@ def write_of(one: TransactWriteItem) -> ItemWrite:
         )
     (action,) = given
     substitutions = Substitutions(action.expression_attribute_names, action.expression_attribute_values)
-    update = None if one.update is None else clauses.update(one.update.update_expression, substitutions)
+    update = None if entry.update is None else clauses.update(entry.update.update_expression, substitutions)
     condition = clauses.condition(action, substitutions)
     substitutions.finish()
     name = table_name(action.table_name)
     return_old = action.return_values_on_condition_check_failure == "ALL_OLD"
-    if one.put is not None:
-        return Put(name, checked_item(one.put.item), condition, return_old)
+    if entry.put is not None:
+        return Put(name, checked_item(entry.put.item), condition, return_old)
     key = settle_item(action.key)  # type: ignore[union-attr] # only Put has no key
     if update is not None:
         return UpdateWithin(name, key, condition, return_old, update=update)
-    return (Delete if one.delete is not None else Check)(name, key, condition, return_old)
+    return (Delete if entry.delete is not None else Check)(name, key, condition, return_old)
 
 
 def transact_get_items(request: TransactGetItems, _: RequestContext) -> Read:
     """Read several items from one consistent state."""
-    asked = [entry.get for entry in request.transact_items]
-    wanted = []
-    for entry in asked:
+    gets = [entry.get for entry in request.transact_items]
+    projections = []
+    for entry in gets:
         settle_item(entry.key)
         given = clauses.substitutions(
             entry.expression_attribute_names, None, {"ProjectionExpression": entry.projection_expression}
         )
-        wanted.append(clauses.projection(entry.projection_expression, None, given))
+        projections.append(clauses.projection(entry.projection_expression, None, given))
         given.finish()
 
     def work(reader: Reader) -> Answer:
         bill = Bill(request.return_consumed_capacity, transaction=True)
-        tables = [find_table(reader, table_name(entry.table_name)) for entry in asked]
-        store_keys = store_keys_of(tables, [entry.key for entry in asked])
+        tables = [find_table(reader, table_name(entry.table_name)) for entry in gets]
+        store_keys = store_keys_of(tables, [entry.key for entry in gets])
         refuse_duplicates(store_keys, TWICE)
         responses: list[dict[str, Any]] = []
-        for table, store_key, branch in zip(tables, store_keys, wanted, strict=True):
+        for table, store_key, branch in zip(tables, store_keys, projections, strict=True):
             record = reader.get(store_key)
             bill.add(table, read_units(0 if record is None else values.recorded_size(record), consistent=True))
             item: Any = None

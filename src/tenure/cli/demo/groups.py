@@ -105,7 +105,7 @@ class GroupsDemo:
 
     def _show(self, loads: list[Load], seconds: float | None, how: str | None) -> None:
         began, before, back_at = time.monotonic(), [0] * len(loads), None
-        for second in itertools.takewhile(lambda one: seconds is None or one <= seconds, itertools.count(1)):
+        for second in itertools.takewhile(lambda elapsed: seconds is None or elapsed <= seconds, itertools.count(1)):
             time.sleep(max(0.0, began + second - time.monotonic()))
             if (ended := self._cluster.unexpected_end()) is not None and ended is not self._failed:
                 raise DemoFailure(f"member {ended.id} exited unexpectedly:\n{self._cluster.last_words(ended)}")

@@ -97,28 +97,28 @@ def run(url: PostgresqlUrl, seconds: float | None, rate: float, *, kills_chief: 
 
 
 def show(store: PostgresStore, instances: list[Instance], seconds: float | None, *, kills_chief: bool) -> None:
-    for one in instances:
-        one.ask("report")
+    for instance in instances:
+        instance.ask("report")
     began, changes = time.monotonic(), 0
     click.echo(ROW.format("s", "instance", "role", "flag", "its read", "a write", "counted"))
     while seconds is None or time.monotonic() < began + seconds:
         time.sleep(1)
-        for one in instances:
-            one.ask("report")
-            role = "chief" if one.report["is_chief"] else "standby"
-            read, write = (duration(one.report[name]) for name in ("read_s", "write_s"))
+        for instance in instances:
+            instance.ask("report")
+            role = "chief" if instance.report["is_chief"] else "standby"
+            read, write = (duration(instance.report[name]) for name in ("read_s", "write_s"))
             click.echo(
                 ROW.format(
                     round(time.monotonic() - began),
-                    one.number,
+                    instance.number,
                     role,
-                    one.report["flag"],
+                    instance.report["flag"],
                     read,
                     write,
-                    f"{one.report['counted']:,}",
+                    f"{instance.report['counted']:,}",
                 )
             )
-        chiefs = [one for one in instances if one.report["is_chief"]]
+        chiefs = [instance for instance in instances if instance.report["is_chief"]]
         if kills_chief and chiefs and time.monotonic() > began + FAIL_AFTER_S:
             kills_chief = False
             instances.remove(chiefs[0])

@@ -359,11 +359,11 @@ def scale_heading() -> Text:
     return Text("".join(cells), style="dim")
 
 
-def span_bar(found: dict[str, int], style: str) -> Text:
+def span_bar(summary: dict[str, int], style: str) -> Text:
     """Draw a bar from the median to the 99th percentile."""
-    if "p50_ns" not in found:
+    if "p50_ns" not in summary:
         return Text("")
-    first, last = column_of(found["p50_ns"]), column_of(found["p99_ns"])
+    first, last = column_of(summary["p50_ns"]), column_of(summary["p99_ns"])
     text = Text(" " * first).append("█", style=style)
     return text.append("━" * (last - first), style=style)
 

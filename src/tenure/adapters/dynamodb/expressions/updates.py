@@ -227,9 +227,9 @@ def new_value(which: str, operand: Operand, substitutions: Substitutions) -> Cal
         resolved = substitutions.resolve(which, first)  # type: ignore[arg-type] # the parser guarantees a path
         default = new_value(which, second, substitutions)
         return lambda old: default(old) if (value := found(old, resolved)) is None else value
-    wanted = "L" if name == "list_append" else "N"
+    kind = "L" if name == "list_append" else "N"
     for each in operand.operands:
-        if isinstance(each, Placeholder) and wanted not in (value := substitutions.value(which, each)):
+        if isinstance(each, Placeholder) and kind not in (value := substitutions.value(which, each)):
             label = "operator or function" if name == "list_append" else "operator"
             raise complaint(
                 which,
@@ -239,7 +239,7 @@ def new_value(which: str, operand: Operand, substitutions: Substitutions) -> Cal
 
     def joined(old: Item) -> Value:
         left_value, right_value = left(old), right(old)
-        if wanted not in left_value or wanted not in right_value:
+        if kind not in left_value or kind not in right_value:
             raise wrong_type(which)
         if name == "list_append":
             return {"L": left_value["L"] + right_value["L"]}
