@@ -62,7 +62,7 @@ def by_group(members: Members) -> tuple[Members, ...]:
     if numbers != list(range(len(numbers))) or not 2 <= len(numbers) <= MAX_GROUPS:
         raise refuse(
             "group",
-            f"expected 2 to {MAX_GROUPS} groups, numbered from 0, not {numbers}; for one, leave the setting out",
+            f"expected 2 to {MAX_GROUPS} groups, numbered from 0, not {numbers}; for a single group, omit the setting",
         )
     groups = tuple({id: member for id, member in members.items() if member.group == number} for number in numbers)
     if len({any(member.dynamodb for member in group.values()) for group in groups}) > 1:
@@ -96,6 +96,6 @@ def refuse_groups(table: dict[str, Any]) -> None:
     if isinstance(members, dict) and any(isinstance(member, dict) and "group" in member for member in members.values()):
         raise refuse(
             "group",
-            "a member of one of several groups has only a part of the keys: run it with `tenure serve`, and open "
+            "a member of a multi-group store holds only some of the keys: run it with `tenure serve`, and open "
             "the store with `tenure.connect` or a URL such as tenure://a:7121,b:7121+c:7121,d:7121",
         )

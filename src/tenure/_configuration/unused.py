@@ -94,7 +94,7 @@ def report_for_member(found: MemberArguments, given: MemberArguments, overridden
     if given.member_id not in (None, variables.member_id()) and "member_id" not in differing:
         differing.append("member_id")
     differing += [f"{name}_file" for name in ("redis_password", "admin_token") if name in differing]
-    report_ignored([*differing, *overridden], "an argument of the program has another value")
+    report_ignored([*differing, *overridden], "the program passes a different value as an argument")
     if found.redis is None and given.redis is None:
         report_ignored((*PASSWORDS, "redis"), "the member has no address for Redis clients: set TENURE_REDIS_LISTEN")
     else:

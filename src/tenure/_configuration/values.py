@@ -48,14 +48,14 @@ ALWAYS_WRONG = (
 )
 WRONG_IN_THE_VARIABLE = (
     (r"(export )?TENURE_\w+=.*", "begins with a name and =: give only what follows the ="),
-    (r".*\$[{(A-Za-z_].*", "has a $ that nothing has replaced: write the value itself"),
-    (r"[\"'].*|.*[\"']", "has a quote without its partner, or text after its quotes"),
+    (r".*\$[{(A-Za-z_].*", "contains an unexpanded $ variable: replace it with the actual value"),
+    (r"[\"'].*|.*[\"']", "has an unmatched quote, or text after its quotes"),
     (r".*\s#.*", "ends with a comment: put the comment on a line of its own"),
     (r"[^/]*(:\d+([,/?].*)?|@.*)|[^/]*://.*", "is an address without a scheme: begin with tenure:// or postgresql://"),
     (r"(?i)(tenures?|rediss?|postgres(ql)?|memory)(:|//).*", "has a mistyped scheme: write :// after it"),
     (r".*\?\w+=.*", "is a path with a query: set variables such as TENURE_MEMBER_ID instead"),
 )
-JOINED_URL = "is a URL, but the program has joined it to a folder: pass the value to tenure as it is"
+JOINED_URL = "is a URL, but the program has joined it to a folder path: pass the value to tenure unchanged"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -112,7 +112,7 @@ def location_of(value: Value | None) -> Location:
     is_joined_url = is_respelled and SCHEME.match(unquoted(in_variable or "")) and not SCHEME.match(text)
     if holds_data(given):
         if is_joined_url:
-            report(f"{URL_VARIABLE} {JOINED_URL}. Until then, the store in the folder of that name stays in use")
+            report(f"{URL_VARIABLE} {JOINED_URL}. For now, the existing store in that folder is used")
         return Directory(given, is_variable or is_respelled, is_respelled)
     if SCHEME.match(text):
         return parse_url(text)

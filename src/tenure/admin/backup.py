@@ -55,7 +55,7 @@ def send_backup(
     if not isinstance(engine, NativeEngine):
         raise wire.HttpRefusal(f"{type(engine).__name__} cannot make backups", http_code="unsupported")
     client, timeout_s = handler.client_address[0], wire.timeout_of(request)
-    logger.info("%s asks for a backup", client, extra={"event": "backup_asked", "who": client})
+    logger.info("%s requested a backup", client, extra={"event": "backup_asked", "who": client})
     allow(timeout_s + SNAPSHOT_S)
     backup = Backup(engine, timeout_s)
     try:
@@ -113,7 +113,7 @@ def download(address: str, timeout_s: float, token: str | None, tls: ssl.SSLCont
                     refusal = wire.error_from_json(json.loads(response.read(MAX_BYTES)))
                     if refusal is not None and str(refusal) == "there is no /v1/backup":
                         raise ProtocolError(OLDER_MEMBER)
-                    raise refusal or ProtocolError(f"it answers with status {response.status}")
+                    raise refusal or ProtocolError(f"unexpected HTTP status {response.status}")
                 while chunk := response.read(CHUNK_BYTES):
                     yield chunk
     except (OSError, ValueError, TenureError, http.client.HTTPException) as error:

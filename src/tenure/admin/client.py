@@ -218,4 +218,4 @@ def checked_answer(address: str, status: int, answer: dict[str, Any]) -> dict[st
     """Return a member's answer, or raise the error that it contains."""
     if status == 200:
         return answer
-    raise wire.error_from_json(answer) or ProtocolError(f"{address} is not an admin endpoint: it answers {status}")
+    raise wire.error_from_json(answer) or ProtocolError(f"{address} is not an admin endpoint: HTTP status {status}")

@@ -96,7 +96,7 @@ class MemberControl:
         timeout = wire.timeout_of(request)
         with self.operation() as engine:
             logger.info(
-                "%s asks for: %s",
+                "%s requested a membership change: %s",
                 who,
                 ", ".join(f"{item.change} {item.id}" for item in changes),
                 extra={"event": "change_asked", "member": self._engine.member_id, "who": who},
@@ -118,7 +118,7 @@ class MemberControl:
         wire.fields(request, "target", "spread", "timeout_s")
         target, timeout, spread = wire.target_of(request), wire.timeout_of(request), request.get("spread", False)
         if not isinstance(spread, bool) or (spread and target is not None):
-            raise InvalidArgument("spread: must be true or false, and true excludes a target", field="spread")
+            raise InvalidArgument("spread: must be true or false, and cannot be true with a target", field="spread")
         if self._host is None and spread:  # a single group has nothing to spread
             if (leader := self._engine.leader) is None:
                 raise NotLeader("no leader is known")
@@ -127,7 +127,7 @@ class MemberControl:
             return {"leader": target}  # the target already leads
         with self._slot():
             logger.info(
-                "%s asks to transfer leadership; target: %s",
+                "%s requested a leadership transfer; target: %s",
                 who,
                 target or ("all voters" if spread else "any"),
                 extra={"event": "transfer_asked", "member": self._engine.member_id, "who": who},
@@ -148,7 +148,7 @@ class MemberControl:
         wire.fields(request, "timeout_s")
         timeout = wire.timeout_of(request)
         with self.operation() as engine:
-            logger.info("%s asks for a snapshot", who, extra={"event": "snapshot_asked", "who": who})
+            logger.info("%s requested a snapshot", who, extra={"event": "snapshot_asked", "who": who})
             if self._host is None:
                 return {"member": self._engine.member_id, "index": engine.take_snapshot(timeout=timeout)}
             indexes = take_snapshots(self._host, timeout)
@@ -205,7 +205,7 @@ class MemberControl:
         """Reserve one of the limited operation slots, and yield the engine."""
         engine = self._engine
         if not isinstance(engine, Members):
-            raise wire.HttpRefusal(f"{type(engine).__name__} cannot do that", http_code="unsupported")
+            raise wire.HttpRefusal(f"{type(engine).__name__} does not support this operation", http_code="unsupported")
         with self._slot():
             yield engine
 

@@ -54,11 +54,11 @@ def switch_flag(groups: Groups, request: Mapping[str, Any], client: str) -> dict
         groups.check_key(key)
     value = b"false" if FLAGS[expected.strip(JSON_SPACE)] else b"true"
     logger.info(
-        "%s asks to set the flag %r to %s", client, key, value.decode(), extra={"event": "flag_asked", "who": client}
+        "%s asked to set the flag %r to %s", client, key, value.decode(), extra={"event": "flag_asked", "who": client}
     )
     backend = backend_with(groups, key, database)
     if outcome(backend.send(encode([b"SET", key, value, b"IFEQ", expected, b"KEEPTTL"], database), ASKING_S)) is None:
-        raise wire.HttpRefusal("it has changed since it was listed, so it was not switched.", http_code="conflict")
+        raise wire.HttpRefusal("the flag has changed since it was listed and was not switched.", http_code="conflict")
     return flag_json(key, value)
 
 
@@ -74,7 +74,7 @@ def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dic
     if not is_setting(inspection := inspect(backend, deadline), key):
         raise wire.HttpRefusal("no running process uses this setting.", http_code="not_found")
     action = "delete" if value is None else "change"
-    logger.info("%s asks to %s the setting %r", client, action, key, extra={"event": "setting_asked", "who": client})
+    logger.info("%s asked to %s the setting %r", client, action, key, extra={"event": "setting_asked", "who": client})
     stored = buffer.get(key)
     if digest_of(stored, is_secret=is_secret(inspection, key)) != request.get("digest"):
         is_done = False
@@ -85,7 +85,7 @@ def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dic
         condition = (b"NX",) if stored is None else (b"IFEQ", stored, b"KEEPTTL")
         is_done = outcome(backend.send(encode([b"SET", key, value, *condition]), left_of(deadline))) is not None
     if not is_done:
-        raise wire.HttpRefusal("it has changed since it was listed, so it was left alone.", http_code="conflict")
+        raise wire.HttpRefusal("the setting has changed since it was listed and was not updated.", http_code="conflict")
     return {}
 
 
@@ -93,7 +93,7 @@ def ask_for_run(groups: Groups, request: Mapping[str, Any], client: str) -> dict
     """Request an extra run of a schedule. One of the processes that run the schedule will start it."""
     wire.fields(request, "id")
     name = hex_field(request, "id")
-    logger.info("%s asks for a run of the schedule %r", client, name, extra={"event": "run_asked", "who": client})
+    logger.info("%s requested a run of the schedule %r", client, name, extra={"event": "run_asked", "who": client})
     if not request_run(backend_with(groups, RECORDS + name), name, ASKING_S):
         raise wire.HttpRefusal("no schedule has this name.", http_code="not_found")
     return {}
@@ -103,9 +103,11 @@ def revoke_lock(groups: Groups, request: Mapping[str, Any], client: str) -> dict
     """Revoke a lock, a role or a permit, if it still has this `token`."""
     wire.fields(request, "id", "token")
     name, token, deadline = hex_field(request, "id"), number_field(request, "token", MAX_TOKEN), now_s() + ASKING_S
-    logger.info("%s asks to revoke token %d of %r", client, token, name, extra={"event": "revoke_asked", "who": client})
+    logger.info(
+        "%s asked to revoke token %d of %r", client, token, name, extra={"event": "revoke_asked", "who": client}
+    )
     for backend in groups.backends if is_listed(name) else ():
         locks = inspect(backend, deadline).locks((name, name + b"\0"), 1)
         if any(held.token == token for _, held in locks) and revoke(backend, name, token, left_of(deadline)):
             return {}
-    raise wire.HttpRefusal("that holder no longer has it, so nothing was revoked.", http_code="conflict")
+    raise wire.HttpRefusal("that holder no longer has the lock, so nothing was revoked.", http_code="conflict")

@@ -17,7 +17,7 @@ REMEDIES = {
     "refused": "start that member, or check its address",
     "timed_out": "check its machine, the network and firewalls",
     "unreachable": "check the network",
-    "turned_away": "the logs of both members say why",
+    "turned_away": "see the logs of both members",
     "broken": "check whether that member is running",
 }
 # Keyed by the causes of lapses in _host/state/timings.pyx.
@@ -47,7 +47,7 @@ PROBLEMS = {
     "lock_waits_for_itself": "a thread waits for its own lock",
     "limits_uncounted": "rate limits cannot send their counts",
 }
-LATE = "no process has started its next run. Start one that takes part, or retire the job by deleting the key"
+LATE = "no process has started its next run. Start a process that runs it, or retire the job by deleting the key"
 MAX_JOB_LINES = 10
 
 
@@ -76,7 +76,7 @@ def job_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     lines = []
     for job in max(with_errors or candidates, key=applied_index, default={}).get("schedules", ()):
         if job["is_failing"] and job["state"] == "running":
-            lines.append(f"job {job['name']}: its last run has failed, and another is under way")
+            lines.append(f"job {job['name']}: its last run has failed, and another is in progress")
         elif job["is_failing"]:
             reason = job.get("error") or "see its log, or give the admin token for the details"
             lines.append(f"job {job['name']}: its last run has failed: {reason}")

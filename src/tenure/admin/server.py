@@ -230,7 +230,7 @@ class BoundedServer(ThreadingHTTPServer):
         except OSError:  # the client disconnected immediately
             self.shutdown_request(request)
         except RuntimeError:
-            logger.warning("no thread for a request")
+            logger.warning("dropped an admin request: cannot start a thread")
             self.shutdown_request(request)
         finally:
             self.heard(request)
@@ -435,7 +435,7 @@ class AdminHandler(BaseHTTPRequestHandler):
 
     def _check_media_type(self) -> None:
         if self.headers.get_content_type() != "application/json" or "Content-Type" not in self.headers:
-            raise wire.HttpRefusal("wants Content-Type: application/json", http_code="unsupported_media_type")
+            raise wire.HttpRefusal("expected Content-Type: application/json", http_code="unsupported_media_type")
 
     def _check_token(self) -> None:
         expected = self.server.token

@@ -181,7 +181,7 @@ def id_of(request: Mapping[str, Any], field: str) -> int:
     """Return a field of the request, validated as a member id."""
     value = request.get(field)
     if isinstance(value, bool) or not isinstance(value, int) or not 0 < value < 1 << 64:
-        raise InvalidArgument(f"{field}: {value!r} is not a member id, a whole number above 0", field=field)
+        raise InvalidArgument(f"{field}: {value!r} is not a member id: expected a positive integer", field=field)
     return value
 
 

@@ -64,7 +64,7 @@ def backup(
     if isinstance(location, values.Directory | PostgresqlUrl):
         work = partial(save_from_here, location, file, replace=replace, timeout_s=timeout)
     elif isinstance(location, MembersUrl):
-        message = "members send backups from their admin address: use --admin, or give their settings file"
+        message = "a backup needs a member's admin address: use --admin, or give the cluster's settings file"
         raise click.BadParameter(message, param_hint=source_of(url))
     else:
         endpoints = endpoints_of(addresses, url, token_file, ca)
@@ -164,23 +164,23 @@ def restore(
 
     if empty or after is not None:
         if not empty or after is None or members or one_group or isinstance(directory, PostgresqlUrl):
-            raise click.UsageError("found an empty store like this: tenure restore --empty --after VERSION FILE --id 1")
+            raise click.UsageError("to create an empty store, run: tenure restore --empty --after VERSION FILE --id 1")
         restore_empty(file, directory, after, cluster=cluster, member_id=member_id, as_json=as_json)
         return
     if directory is None:
         raise click.UsageError("Missing argument 'DIRECTORY'.")
     if isinstance(directory, PostgresqlUrl):
         if (cluster, member_id, members) != (None, None, None):
-            raise click.UsageError("a store in PostgreSQL has no cluster and no members: leave those options out")
+            raise click.UsageError("a store in PostgreSQL has no members: omit --cluster, --id and --members")
         restore_to_database(file, directory, as_json=as_json)
         return
     # Restoring three directories with only --id would create three clusters that each accept writes.
     if (members is None) != (member_id is None):
-        raise click.UsageError("--id and --members belong together, as in --id 2 --members 1,2,3")
+        raise click.UsageError("--id and --members must be used together, as in --id 2 --members 1,2,3")
     own = member_id or 1
     voters = sorted({MEMBER_ID(text) for text in (members or "1").split(",")})
     if own not in voters:
-        raise click.BadParameter(f"it must include this member, {own}", param_hint="--members")
+        raise click.BadParameter(f"the list must include this member, {own}", param_hint="--members")
     work = partial(backups.restore, file, directory, cluster=cluster, member_id=own, voters=voters, as_whole=one_group)
     facts = facts_of(work, as_json)
     if (share := facts.pop("share", None)) is not None and not one_group:

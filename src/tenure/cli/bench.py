@@ -112,7 +112,7 @@ def bench(
     others = {types.run: redis_types, many.run: groups, etcd_comparison.run: etcd}
     chosen = [suite for suite, wanted in others.items() if wanted]
     if len(chosen) + leases > 1:
-        raise click.UsageError("one thing instead of the usual ones, not several")
+        raise click.UsageError("give only one of --leases, --redis-types, --groups and --etcd")
     if leases and busy_poll is not None:
         raise click.UsageError("--leases measures members with the default settings: leave out --busy-poll")
     if leases:

@@ -38,7 +38,7 @@ T = TypeVar("T")
 
 NO_MAJORITY = (
     "Start a majority of the members, or use a running one with --redis. "
-    "If a majority is lost for good, see `tenure recover`"
+    "If a majority is permanently lost, see `tenure recover`"
 )
 
 
@@ -66,7 +66,7 @@ def open_sole_group(directory: Path, stored: MemberArguments) -> Store:
     except DirectoryLocked as error:
         raise StorageError(
             f"{error}. That process does not share the store: use its Redis address with --redis, or stop it. "
-            "A program that opens the store with shared=True lets commands in",
+            "Commands can access a running store if the program opens it with shared=True",
             path=str(directory),
         ) from error
 
@@ -90,7 +90,8 @@ def open_groups(directory: Path, stored: MemberArguments, groups: int) -> Native
         return open_stored(directory, stored, start, start)
     except DirectoryLocked as error:
         raise StorageError(
-            f"{error}. While it runs, use --admin for a backup, and its admin page for keys", path=str(directory)
+            f"{error}. While that process is running, use --admin for a backup, or its admin page to see keys",
+            path=str(directory),
         ) from error
 
 

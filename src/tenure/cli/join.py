@@ -213,7 +213,7 @@ def check_share(invitation: Invitation, own: Settings) -> None:
     else:
         remedy = f"the settings put this member into {wanted}, so ask a member of that group"
     raise InvalidArgument(
-        f"join: the member asked belongs to {offered or 'a store with one group'}: {remedy}", field="join"
+        f"join: the contacted member belongs to {offered or 'a store with one group'}: {remedy}", field="join"
     )
 
 
@@ -221,7 +221,8 @@ def check_cluster(invitation: Invitation, name: str | None) -> None:
     """Refuse an invitation to a cluster other than the one that the settings name."""
     if name is not None and cluster_uuid(name) != invitation.roster.cluster_id:
         raise InvalidArgument(
-            f"cluster: the settings name {name}, but the member asked belongs to {invitation.cluster}", field="cluster"
+            f"cluster: the settings name {name}, but the contacted member belongs to {invitation.cluster}",
+            field="cluster",
         )
 
 
@@ -261,7 +262,7 @@ def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> Non
             if invitation.roster.share is None:  # in a multi-group store, a recovered group always needs --join
                 remedy += ". Or start it without --join, and with all members in its settings"
             raise AlreadyMember(
-                f"member {id} has founded the cluster alone, so with --join its empty directory would found another. "
+                f"member {id} founded the cluster alone, so --join with an empty directory would create a second one. "
                 f"{remedy}",
                 id=id,
             )
@@ -336,7 +337,7 @@ class Joiner:
             if self._stopping.is_set():
                 raise Refused("stopped while joining")
             if time.monotonic() > self._deadline:
-                raise Timeout(f"not {name} in time") from last_error
+                raise Timeout(f"the member was not {name} in time") from last_error
             try:
                 if attempt():
                     break

@@ -19,7 +19,7 @@ def database_url(url: str | None) -> PostgresqlUrl:
     if url is None and variable("url") is None:
         raise click.UsageError("Give a postgresql:// URL with --url or TENURE_URL.")
     if not isinstance(location := located(url), PostgresqlUrl):
-        raise click.BadParameter("it must begin with postgresql://", param_hint=source_of(url))
+        raise click.BadParameter("the URL must begin with postgresql://", param_hint=source_of(url))
     return location
 
 
@@ -55,7 +55,7 @@ def upgrade(url: str | None) -> None:
     before, after, guards_tokens = ask(raise_kinds, as_json=False)
     click.echo(f"the store's level {'is already' if before == after else f'has risen from {before} to'} {after}")
     if guards_tokens:
-        click.echo("from now on, tokens also rise if a move to another server is called off")
+        click.echo("from now on, tokens keep increasing even if a move to another server is cancelled")
 
 
 def show_status(location: PostgresqlUrl, timeout_s: float, *, as_json: bool) -> None:

@@ -30,12 +30,12 @@ WARNING = """\
 {directory} belongs to member {id} of cluster {cluster}.
 {logs}
 
-A new cluster will be made of it. What it does not hold is lost, acknowledged or not; what it holds and was never
-acknowledged takes effect. The other members' directories can never join the new cluster.
+A new cluster will be created from this directory. Any write that it lacks is lost, acknowledged or not. Any write that
+it contains takes effect, even if never acknowledged. The other members' directories can never join the new cluster.
 
-Do this only when a majority of the old members is lost for good, and none of them runs: two clusters would serve
-clients side by side, and neither would know of the other. Of several survivors take the one whose last term, and then
-whose last index, is greatest."""
+Do this only when a majority of the old members is permanently lost and no old member is running. Otherwise, two
+clusters would serve clients without knowing of each other. If several members survive, choose the one with the highest
+last term, and among those the one with the highest last index."""
 LOG_END = "ends at index {last_index:,} of term {last_term}; {commit_index:,} are known to be committed."
 EACH_GROUP = "Compare survivors in every group: one may be ahead in some groups and behind in others."
 
@@ -47,7 +47,7 @@ Start it, and let new members join it:
 SERVE = """\
 tenure serve --cluster {cluster} --id {id} --member {quoted_member} --directory {quoted_directory}
 
-That command has none of your settings, such as client addresses and credentials. To go on with your usual settings
+That command has none of your settings, such as client addresses and credentials. To keep using your usual settings
 file, remove the other members from it, set cluster = "{cluster}",
 check that member {id} has peer = "{address}", and run:
 
@@ -111,7 +111,9 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
             member_id = recovery.survivor(directory)
         own_address = address or recovery.lone_address(directory, member_id)
         if own_address is None:
-            raise click.UsageError(f"--address is required, since {directory} records no group of one with an address")
+            raise click.UsageError(
+                f"--address is required, because {directory} does not record a sole member's address"
+            )
         if not confirmed and not recovery.pending(directory):
             survivor = recovery.survey(directory, member_id)
             confirm(directory, survivor)

@@ -32,9 +32,9 @@ def check_start(settings: Settings, *, exercise: bool) -> None:
     if settings.layout is None:
         return
     if exercise:
-        raise refuse("exercise", "would write the keys of other groups: send a load with `tenure.connect` instead")
+        raise refuse("exercise", "the load would write other groups' keys: generate it with `tenure.connect` instead")
     if settings.layout.is_recovered and settings.roster is None and is_fresh(settings.directory):
-        raise refuse("cluster", "a UUID does not say which group it is, so an empty directory needs --join")
+        raise refuse("cluster", "a UUID does not identify the group, so an empty directory needs --join")
 
 
 class Trust:

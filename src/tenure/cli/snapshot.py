@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 __all__ = ["snapshot"]
 
 ROUTE = "/v1/snapshot"
-NO_ADDRESS = "it answers at no known admin address: start it, add its address to the settings file, or use --admin"
+NO_ADDRESS = "not reachable at any known admin address: start it, add its address to the settings file, or use --admin"
 NO_GROUP = "no admin address of its group is known: add them to the settings file, or use --admin"
 
 

@@ -54,7 +54,7 @@ AT_A_TIME = 16
 PAUSE_S = 0.1
 WIDE = 120
 UNKNOWN_ID = 1 << 62  # sorts last
-UNASKED = "member {member_id} was not asked, so it may hang or be behind: add its admin address to the command"
+UNASKED = "member {member_id} was not asked, so it could be hung or lagging: add its admin address to the command"
 OF_GROUPS = " Over several groups, a row has the sums of the indexes, the highest term and the longest lease.\n"
 
 
@@ -378,10 +378,10 @@ COLUMNS = (
 MEANINGS = {
     "state": "the leader orders all writes, and followers copy them",
     "term": "rises with each election",
-    "leader": "the member that this one takes for the leader",
+    "leader": "the leader according to this member",
     "commit": "log entries (batches of writes) that a majority has stored",
-    "applied": "log entries that this member's data has; a low number is behind",
-    "lease": "how long the leader may read from memory; it keeps renewing that",
+    "applied": "log entries applied by this member; a low number means it lags",
+    "lease": "how long the leader may read from memory; renewed continuously",
     "reads": "from memory under a lease or a grant, or by asking a quorum",
     "lapses": "times that this member's lease has ended since it started",
     "admin": "the address of its page, /metrics and /health",

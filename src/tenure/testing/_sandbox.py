@@ -161,7 +161,7 @@ class Sandbox:
                 locks.KEEP, acquisition.terms.name, acquisition.holder, acquisition.terms.ttl_ms + by_ms
             )
             if not locks.decode(backend.send(renewal, None)):
-                acquisition.lose("it was revoked, or it has expired in an outage")
+                acquisition.lose("it was revoked, or it expired during an outage")
         clock.shift_ms += by_ms
         backend.group().advance(by_ms)
 

@@ -24,7 +24,7 @@ __all__ = ["SandboxStore"]
 P = ParamSpec("P")
 R = TypeVar("R")
 
-NO_MEMBER = "the store of a sandbox has no `{}`: for real members, use `tenure.testing.Cluster`"
+NO_MEMBER = "a sandbox store has no `{}`: for real members, use `tenure.testing.Cluster`"
 
 
 class SandboxServices(Services):

@@ -72,7 +72,7 @@ class Cluster:
             groups: the number of groups (`engines[id].groups`). The first member initially leads all of them.
         """
         if size < 1:
-            raise InvalidArgument("size: a cluster has at least one member", field="size")
+            raise InvalidArgument("size: a cluster must have at least one member", field="size")
         self._temporary: tempfile.TemporaryDirectory[str] | None = None
         if directory is None:
             self._temporary = tempfile.TemporaryDirectory(prefix="tenure-")
@@ -108,7 +108,7 @@ class Cluster:
         while waiting := [group for group in first.groups if group.leader is None]:
             now = monotonic_s()
             if now > until:
-                raise Timeout("no member leads")
+                raise Timeout("no leader was elected in time")
             if now >= campaign_at:
                 if any(group.state is State.CANDIDATE for group in waiting):
                     pause_s *= 2  # back off: a new campaign discards votes that are still being written to disk
@@ -181,7 +181,7 @@ class Cluster:
                 if engine.state is State.LEADER and (engine.lease_duration_ns == 0 or engine.try_lease_read()):
                     return id
             if monotonic_s() > until:
-                raise Timeout("no member leads")
+                raise Timeout("no leader was ready in time")
             time.sleep(POLL_S)
 
     @property

@@ -111,4 +111,4 @@ def test_a_member_without_an_admin_address_is_missed_and_a_host_covers_all_its_g
         with tenure.admin.serve(ShardedCoordinator.over(cluster.engines[1]), admins[1], admins=admins):
             code, (first, second) = snapshot("--url", file)
     assert (code, first) == (1, "member 1 has a snapshot of each of its 3 groups")
-    assert second.startswith("member 2 was missed: it answers at no known admin address: start it, add its address")
+    assert second.startswith("member 2 was missed: not reachable at any known admin address: start it, add its address")

@@ -91,7 +91,7 @@ def test_tenures_own_settings_leave_the_url_of_postgresql():
         ('"data', "quote"),
         ("TENURE_URL=tenure://:sesame@a:1", "what follows the ="),
         ("TENURE_URL=data", "what follows the ="),
-        ("${DATABASE_URL}", "nothing has replaced"),
+        ("${DATABASE_URL}", "contains an unexpanded"),
         ("10.0.0.1:7121,10.0.0.2:7121", "without a scheme"),
         ("app:sesame@db/shop", "without a scheme"),
         ("data?member_id=2", "TENURE_MEMBER_ID"),

@@ -209,7 +209,7 @@ def test_restore_refuses_damage_and_directories_in_use(cluster, tmp_path):
     file, directory = tmp_path / "backup", tmp_path / "data"
     back_up(cluster.leader, file)
     assert "not empty" in run("restore", file, tmp_path, code=1)
-    assert "belong together" in run("restore", file, directory, "--id", 2, code=2)
+    assert "must be used together" in run("restore", file, directory, "--id", 2, code=2)
     assert "must include" in run("restore", file, directory, "--id", 2, "--members", "1,3", code=2)
     whole = file.read_bytes()
     for damaged in (b"", whole[:-30], whole[:120] + bytes(20) + whole[140:], whole[:-3] + b"\x7f" + whole[-2:]):

@@ -79,7 +79,7 @@ def test_a_store_of_the_former_release_gets_no_seamless_epoch_until_it_is_upgrad
         founder["key"] = b""
     monkeypatch.undo()
     assert not leaps()
-    assert "tokens also rise" in output("postgresql", "upgrade", "--url", site.url())
+    assert "tokens keep increasing" in output("postgresql", "upgrade", "--url", site.url())
     assert leaps()
     assert "tokens" not in output("postgresql", "upgrade", "--url", site.url())
 

@@ -115,12 +115,12 @@ def test_a_file_gives_addresses_and_the_token(endpoint, tmp_path, command):
     ("command", "message"),
     [
         ("snapshot --url {file} --admin 127.0.0.1:1", "either --admin or --url"),
-        ("snapshot --url {folder}", "--url names no settings file"),
+        ("snapshot --url {folder}", "--url is not a settings file"),
         ("transfer-leader", "the member that should hand over: --admin"),
         ("transfer-leader --url {file}", "the member that should hand over: --admin"),
         ("members list --url {file} --admin 127.0.0.1:1", "either --admin or --url"),
         ("status --url {file} 127.0.0.1:1", "either admin addresses, or a settings file"),
-        ("members list --url {folder}", "--url names no settings file"),
+        ("members list --url {folder}", "--url is not a settings file"),
         ("members list --url {folder}/missing.toml", "cannot read"),
         ("status --url {bare}", "has an `admin` address"),
         ("backup {folder}/saved --url {groups}", "lists several groups"),
@@ -145,7 +145,7 @@ def test_without_any_name_the_ways_are_listed(command):
 
 @pytest.mark.parametrize(
     ("url", "message"),
-    [("memory://", "TENURE_URL names no settings file"), ("tenur://127.0.0.1:1", "Invalid value for TENURE_URL")],
+    [("memory://", "TENURE_URL is not a settings file"), ("tenur://127.0.0.1:1", "Invalid value for TENURE_URL")],
 )
 def test_a_refusal_names_the_variable_that_is_at_fault(url, message):
     done = tenure("members", "list", TENURE_URL=url)

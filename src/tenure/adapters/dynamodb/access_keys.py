@@ -94,5 +94,5 @@ class KeyFile:
             return False
         self._stamp = stamp
         self._last_error = ""
-        logger.info("access keys were read again: %s", self._path)
+        logger.info("access keys were reloaded: %s", self._path)
         return True

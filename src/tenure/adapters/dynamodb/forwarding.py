@@ -159,7 +159,7 @@ class Forwarder:
             finally:
                 self._busy.discard(upstream)
             if reply is None:
-                message = f"Member {id} of group {group} has not answered, so the request may or may not take effect"
+                message = f"Member {id} of group {group} did not answer, so the request may or may not take effect"
                 return refusal(ApiError("InternalServerError", message, status=500, retry_after_ms=RETRY_AFTER_MS))
             if len(self._idle[id]) < MAX_IDLE:
                 self._idle[id].append(upstream)
@@ -181,10 +181,10 @@ class Forwarder:
                 lambda: Upstream(group, id), *self._endpoints[group][id], ssl=self._trust()
             )
         if upstream.transport.is_closing():
-            raise OSError("it has closed the connection")
+            raise OSError("the connection was closed immediately")
         if must_refuse(upstream.transport.get_extra_info("socket").fileno(), vital=False):
             upstream.transport.abort()
-            raise OSError("this member needs its last file descriptors itself")
+            raise OSError("this member is running out of file descriptors")
         return upstream
 
     async def watch(self) -> None:

@@ -32,7 +32,7 @@ UNHEALTHY = (
     b"unhealthy: this member knows no leader, takes no part in its group, is still catching up, or is stuck; "
     b"see `tenure status`"
 )
-PAGES = "Web pages are answered only where access keys are configured"
+PAGES = "Requests from web pages are only accepted if access keys are configured"
 
 
 class Response(NamedTuple):
@@ -139,11 +139,11 @@ def too_large() -> Response:
 
 def head_too_large(limit_bytes: int) -> Response:
     """Build the response to a URL, headers or trailers over the size limit."""
-    message = f"The URL and the headers of a request have at most {limit_bytes} bytes together: send shorter ones"
+    message = f"A request's URL and headers must total at most {limit_bytes} bytes"
     return finished(refusal(ApiError("RequestHeaderSectionTooLarge", message, status=400)), {})
 
 
 def too_much() -> Response:
     """Build the response when too many other requests are in progress."""
-    error = ApiError("ServiceUnavailable", "Too many requests are held", status=503, retry_after_ms=RETRY_AFTER_MS)
+    error = ApiError("ServiceUnavailable", "Too many pending requests", status=503, retry_after_ms=RETRY_AFTER_MS)
     return finished(refusal(error), {})

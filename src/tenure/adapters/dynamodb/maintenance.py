@@ -79,7 +79,7 @@ class Maintenance:
             try:
                 busy = await self.round()
             except TenureError as error:
-                logger.debug("upkeep waits: %s", error)
+                logger.debug("upkeep postponed: %s", error)
             except Exception:
                 logger.exception("upkeep failed")
             await asyncio.sleep(SHORT_PAUSE_S if busy else PAUSE_S)
@@ -101,7 +101,7 @@ class Maintenance:
         try:
             outcome = await self.space.write(task)
         except StoreFull as error:
-            logger.debug("upkeep waits: %s", error)
+            logger.debug("upkeep postponed: %s", error)
             return False
         except Exception as error:
             if isinstance(error, TenureError) and not isinstance(error, InvalidArgument):

@@ -68,7 +68,7 @@ class Values(Substitutions):
 def condition(conditions: Mapping[str, OldCondition], operator: str | None, values: Values) -> Condition | None:
     """Convert QueryFilter, ScanFilter or KeyConditions to a condition tree."""
     if len(conditions) > MAX_CONDITIONS:
-        raise invalid(f"{START}A filter has at most {MAX_CONDITIONS} conditions, and this one has {len(conditions)}")
+        raise invalid(f"{START}A filter can have at most {MAX_CONDITIONS} conditions, not {len(conditions)}")
     return joined(
         [
             comparison(name, spec.comparison_operator, spec.attribute_value_list or [], values)

@@ -220,7 +220,7 @@ def found(reader: Reader, table: Table, index: Index | None, where: Range, *, ba
             yield record
         else:
             item = reader.get(table.behind(key, record))
-            assert item is not None, "an index's entry comes and goes with its item"
+            assert item is not None, "an index entry refers to a missing item"
             yield item
 
 

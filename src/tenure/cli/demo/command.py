@@ -108,7 +108,7 @@ def demo(
     for number in (signal.SIGTERM, signal.SIGHUP):  # clean up on these signals as on Ctrl-C
         signal.signal(number, signal.default_int_handler)
     if fail_leader and seconds is not None and seconds < SHORTEST_WITH_FAILURE_S:
-        raise click.BadParameter(f"a fail-over needs {SHORTEST_WITH_FAILURE_S:.0f} s", param_hint="--seconds")
+        raise click.BadParameter(f"a fail-over needs at least {SHORTEST_WITH_FAILURE_S:.0f} s", param_hint="--seconds")
     if url is not None:
         if directory is not None:
             raise click.UsageError("Give either --dir or --url.")

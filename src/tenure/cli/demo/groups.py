@@ -82,7 +82,7 @@ class GroupsDemo:
         self._cluster.start()
         with Watch(self._cluster), connect(self._addresses) as store, contextlib.ExitStack() as stack:
             if not store.is_ready(timeout=READY_S):
-                raise DemoFailure("a group has elected no leader")
+                raise DemoFailure("a group did not elect a leader in time")
             self._explain()
             loads = [Load(store, slots_of(group, count), self._rate / count) for group in range(count)]
             for load in loads:

@@ -79,7 +79,7 @@ def run(url: PostgresqlUrl, seconds: float | None, rate: float, *, kills_chief: 
         stack.callback(lambda: background().run(lambda: drop(terms.address)))
         stack.callback(store.close)
         click.echo(f"Three instances use {terms.address}.")
-        click.echo("Each reads a flag, counts, and stands for one role. Ctrl-C ends the demo and drops the store.\n")
+        click.echo("Each reads a flag, counts, and competes for a role. Ctrl-C ends the demo and drops the store.\n")
         instances = [Instance(number, url, rate / 12) for number in (1, 2, 3)]
         for instance in instances:
             stack.callback(instance.kill)
@@ -123,7 +123,7 @@ def show(store: PostgresStore, instances: list[Instance], seconds: float | None,
             kills_chief = False
             instances.remove(chiefs[0])
             chiefs[0].kill()
-            click.echo(f"Instance {chiefs[0].number} is killed. Another one gets the role when its TTL has ended.")
+            click.echo(f"Instance {chiefs[0].number} is killed. Another one gets the role when its TTL expires.")
         if time.monotonic() > began + (changes + 1) * FLAG_S - 2:
             changes += 1
             change_flag(store, instances, COLOURS[changes % len(COLOURS)])
@@ -136,7 +136,7 @@ def change_flag(store: PostgresStore, instances: list[Instance], colour: str) ->
     for instance in instances:
         instance.ask("report")
         if instance.report["flag"] != colour:
-            raise TenureError(f"instance {instance.number} has read the old flag after the write had returned")
+            raise TenureError(f"instance {instance.number} read the old flag after the write had returned")
     click.echo(f"Setting the flag to {colour} took {took}. No instance read the old one afterwards.")
 
 
@@ -158,6 +158,6 @@ async def drop(address: Address) -> None:
         await tables.session.connect()
         await tables.drop()
     except ServerError as error:
-        click.echo(f"tenure: drop the schema {address.schema} yourself, since {error}", err=True)
+        click.echo(f"tenure: cleanup failed ({error}): drop the schema {address.schema} yourself", err=True)
     finally:
         tables.session.disconnect()

@@ -115,7 +115,7 @@ class Failover:
                 (self.first_lease_read_ns - self.stopped_ns, "green", f"member {self.new} reads by a lease of its own")
             )
         if self.resumed_ns:
-            verb = "runs on" if self.how == "pause" else "is started again"
+            verb = "resumes" if self.how == "pause" else "is started again"
             events.append((self.resumed_ns - self.stopped_ns, "cyan", f"member {self.old} {verb}"))
         if self.back_ns:
             events.append(
