@@ -182,14 +182,14 @@ def joining_settings(
     settings = dataclasses.replace(
         own,
         cluster=invitation.cluster,
-        members=everybody(invitation, own),
+        members=merge_addresses(invitation, own),
         config=config,
         roster=invitation.roster,
     )
     return settings, answer
 
 
-def everybody(invitation: Invitation, own: Settings) -> dict[int, MemberAddresses]:
+def merge_addresses(invitation: Invitation, own: Settings) -> dict[int, MemberAddresses]:
     """Merge the member addresses of the invitation with those of the local settings, including this member's."""
     merged = {
         id: dataclasses.replace(own.members.get(id, member), peer=member.peer, admin=member.admin or admin_of(own, id))
@@ -360,10 +360,10 @@ class Joiner:
         try:
             self._client.post("/v1/members", request, timeout=self._timeout())
         except AlreadyMember:  # either an earlier attempt succeeded, or the id was permanently removed
-            return self._is_told()
+            return self._is_listed()
         return True
 
-    def _is_told(self) -> bool:
+    def _is_listed(self) -> bool:
         """Return whether the cluster lists this member. Raises if it was removed or another host has its id.
 
         Returns False if a follower answers and does not list the member.
@@ -391,7 +391,7 @@ class Joiner:
         try:
             self._engine.linearizable_read(timeout=self._timeout())
         except Timeout:
-            self._is_told()
+            self._is_listed()
             raise
         return self._own_info() is not None
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 __all__ = ["recover"]
 
 EXIT_REFUSED = 1
-EXIT_USELESS = 2
+EXIT_USAGE = 2
 
 WARNING = """\
 {directory} belongs to member {id} of cluster {cluster}.
@@ -181,7 +181,7 @@ def confirm(directory: str, survivor: Survivor) -> None:
     wanted = f"recover member {survivor.member_id}"
     click.echo(f"\nTo continue, type: {wanted}", err=True)
     if sys.stdin.readline().strip() != wanted:
-        leave("tenure: not confirmed; nothing was changed", EXIT_USELESS)
+        leave("tenure: not confirmed; nothing was changed", EXIT_USAGE)
 
 
 def leave(message: str, code: int) -> NoReturn:

@@ -125,7 +125,7 @@ def status(
     reports = reports_of(endpoints, timeout)
     done = is_led(reports)
     if wait is not None:
-        reports, done = wait_until_whole(endpoints, timeout, time.monotonic() + wait)
+        reports, done = wait_until_ready(endpoints, timeout, time.monotonic() + wait)
     if as_json:
         for address, report in reports.items():
             click.echo(json.dumps({"address": address, **report}))
@@ -211,7 +211,7 @@ def unasked_members(reports: dict[str, dict[str, Any]]) -> list[dict[str, Any]]:
     ]
 
 
-def wait_until_whole(endpoints: Endpoints, timeout: float, deadline: float) -> tuple[dict[str, dict[str, Any]], bool]:
+def wait_until_ready(endpoints: Endpoints, timeout: float, deadline: float) -> tuple[dict[str, dict[str, Any]], bool]:
     """Poll until the cluster is ready or the deadline passes. Returns the last reports and whether it is ready."""
     wanted: dict[Group, list[int]] = {}
     while True:

@@ -67,7 +67,7 @@ class KeyFile:
         self._field = field
         self._stamp = self._file_stamp()
         self._last_error = ""
-        self._told = False
+        self._has_logged = False
         self.secrets: Mapping[str, str] = read_access_keys(path, field)
 
     def _file_stamp(self) -> tuple[int, int, int] | None:
@@ -87,9 +87,9 @@ class KeyFile:
         except CredentialsError as error:
             # The file may be half written, so log only if the next check fails the same way.
             if str(error) != self._last_error:
-                self._last_error, self._told = str(error), False
-            elif not self._told:
-                self._told = True
+                self._last_error, self._has_logged = str(error), False
+            elif not self._has_logged:
+                self._has_logged = True
                 logger.error("%s; the previous access keys stay in use", error)
             return False
         self._stamp = stamp

@@ -12,7 +12,7 @@ from tenure.adapters.dynamodb.items import checked_item
 from tenure.adapters.dynamodb.operation import Answer, Read, Write
 from tenure.adapters.dynamodb.schema import find_table, table_name
 from tenure.adapters.dynamodb.shapes import constrained
-from tenure.adapters.dynamodb.values import settle_item
+from tenure.adapters.dynamodb.values import canonicalize_item
 from tenure.adapters.dynamodb.writes import Delete, Put
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ def batch_get_item(request: BatchGetItem, _: RequestContext) -> Read:
     projections = {name: clauses.wanted(table_request) for name, table_request in request.request_items.items()}
     for table_request in request.request_items.values():
         for key in table_request.keys:
-            settle_item(key)
+            canonicalize_item(key)
 
     def work(reader: Reader) -> Answer:
         bill = Bill(request.return_consumed_capacity)
@@ -123,7 +123,7 @@ def write_of(name: str, request: WriteRequest) -> ItemWrite:
     if put is not None and delete is None:
         return Put(table_name(name), checked_item(put.item))
     if delete is not None and put is None:
-        return Delete(table_name(name), settle_item(delete.key))
+        return Delete(table_name(name), canonicalize_item(delete.key))
     raise invalid(
         "Supplied AttributeValue has more than one datatypes set, must contain exactly one of the supported datatypes"
         if put is not None

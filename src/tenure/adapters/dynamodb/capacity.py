@@ -67,7 +67,7 @@ class Bill:
                 units = sum(map(write_units, sizes)) if moved else write_units(max(sizes))
                 self.add(table, units, index, write=True)
 
-    def told(self) -> list[dict[str, Any]]:
+    def entries(self) -> list[dict[str, Any]]:
         """Return one ConsumedCapacity entry for each table."""
         return [self.of_table(name, used) for name, used in self.tables.items()]
 
@@ -89,13 +89,13 @@ class Bill:
     def on(self, answer: dict[str, Any]) -> dict[str, Any]:
         """Add the consumed capacity to the response of a single-table operation, if the client asked for it."""
         if self.wanted and self.tables:
-            (answer["ConsumedCapacity"],) = self.told()
+            (answer["ConsumedCapacity"],) = self.entries()
         return answer
 
     def on_many(self, answer: dict[str, Any]) -> dict[str, Any]:
         """Add the consumed capacity to the response of a multi-table operation, if the client asked for it."""
         if self.wanted:
-            answer["ConsumedCapacity"] = self.told()
+            answer["ConsumedCapacity"] = self.entries()
         return answer
 
 

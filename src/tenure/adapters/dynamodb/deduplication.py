@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.operation import Answer
     from tenure.adapters.space import Reader, Writer
 
-__all__ = ["INVOCATIONS", "TOKENS", "Parts", "answered_once", "old_answers", "tokened_once"]
+__all__ = ["INVOCATIONS", "TOKENS", "Parts", "old_answers", "once_per_request", "once_per_token"]
 
 PERIOD_BYTES = 5
 ID_BYTES = 16
@@ -69,7 +69,7 @@ class Memory(NamedTuple):
 
 
 INVOCATIONS = Memory(b"A", 120)  # SDKs give up on a request after a minute, and retry it within a second
-TOKENS = Memory(b"K", 600)  # a token is valid for exactly one period: see `tokened_once`
+TOKENS = Memory(b"K", 600)  # a token is valid for exactly one period: see `once_per_token`
 
 
 class InParts(Struct, array_like=True):
@@ -132,7 +132,7 @@ class Parts:
         return evicted
 
 
-def answered_once(
+def once_per_request(
     work: Callable[[Writer], Answer], now: float, invocation: bytes, operation: str, body: bytes, parts: Parts
 ) -> Callable[[Writer], bytes]:
     """Wrap `work` so that only the first of identical requests executes it."""
@@ -142,12 +142,12 @@ def answered_once(
     def once(writer: Writer) -> bytes:
         stored = INVOCATIONS.find(writer, now, digest)
         if stored is not None:
-            return stored if stored[:1] != PARTED else put_together(writer, stored)
+            return stored if stored[:1] != PARTED else reassemble(writer, stored)
         answer = work(writer)
         encoded = record = ENCODER.encode(answer)
         period = INVOCATIONS.period(now)
         if "Attributes" in answer and parts.needed(period, len(encoded)):
-            record = taken_apart(writer, period, answer, parts)
+            record = store_in_parts(writer, period, answer, parts)
         writer.put(INVOCATIONS.key(period, digest), record)
         surplus.extend(parts.surplus())
         for key in surplus:
@@ -158,7 +158,7 @@ def answered_once(
     return once
 
 
-def taken_apart(writer: Writer, period: int, answer: Answer, parts: Parts) -> bytes:
+def store_in_parts(writer: Writer, period: int, answer: Answer, parts: Parts) -> bytes:
     """Store a large response in parts, and return the record that points to them."""
     small: dict[str, Any] = {}
     large: dict[str, bytes] = {}
@@ -172,7 +172,7 @@ def taken_apart(writer: Writer, period: int, answer: Answer, parts: Parts) -> by
     return PARTED + period.to_bytes(PERIOD_BYTES, "big") + parts.keep(writer, period, whole)
 
 
-def put_together(reader: Reader, kept: bytes) -> bytes:
+def reassemble(reader: Reader, kept: bytes) -> bytes:
     """Reassemble a response from its parts.
 
     Raises:
@@ -191,7 +191,7 @@ def put_together(reader: Reader, kept: bytes) -> bytes:
     return ENCODER.encode(whole.rest)
 
 
-def tokened_once(
+def once_per_token(
     work: Callable[[Writer], Answer], now: float, token: str, content: bytes, repeated: bytes, *, expires: bool
 ) -> Callable[[Writer], bytes]:
     """Wrap `work` so that it runs once per client token. A retry is answered with `repeated`.

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.service import Service
     from tenure.adapters.dynamodb.signature import Verifier
 
-__all__ = ["MAX_BODY_BYTES", "Front", "Headers", "Response", "head_too_large", "too_large", "too_much"]
+__all__ = ["MAX_BODY_BYTES", "Front", "Headers", "Response", "head_too_large", "overloaded", "too_large"]
 
 Headers: TypeAlias = "Mapping[bytes, bytes]"  # keyed by lower-case name
 
@@ -143,7 +143,7 @@ def head_too_large(limit_bytes: int) -> Response:
     return finished(refusal(ApiError("RequestHeaderSectionTooLarge", message, status=400)), {})
 
 
-def too_much() -> Response:
+def overloaded() -> Response:
     """Build the response when too many other requests are in progress."""
     error = ApiError("ServiceUnavailable", "Too many pending requests", status=503, retry_after_ms=RETRY_AFTER_MS)
     return finished(refusal(error), {})

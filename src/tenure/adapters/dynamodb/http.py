@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 import httptools
 
-from tenure.adapters.dynamodb.front import MAX_BODY_BYTES, Response, head_too_large, too_large, too_much
+from tenure.adapters.dynamodb.front import MAX_BODY_BYTES, Response, head_too_large, overloaded, too_large
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -188,7 +188,7 @@ class Connection(asyncio.Protocol):
         if len(self.body) > MAX_BODY_BYTES:
             self.refuse(too_large())
         elif self.clients.held_bytes > MAX_HELD_BYTES:
-            self.refuse(too_much())
+            self.refuse(overloaded())
 
     def on_message_complete(self) -> None:
         """Queue the completed request, and answer it if no other is in progress."""
@@ -250,9 +250,9 @@ class Connection(asyncio.Protocol):
 
     def refuse(self, response: Response) -> None:
         """Respond before the request is complete, and close the connection."""
-        self.last_words(written(response, keep=False))
+        self.send_and_close(written(response, keep=False))
 
-    def last_words(self, data: bytes) -> None:
+    def send_and_close(self, data: bytes) -> None:
         """Send a final response, and delay closing: a client that is still sending would otherwise lose it."""
         self.closing = True
         self.forget()

@@ -10,7 +10,7 @@ from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions.path_tree import project
 from tenure.adapters.dynamodb.operation import Answer, Read, Write
 from tenure.adapters.dynamodb.schema import find_table, table_name
-from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, item_size, settle_item
+from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, canonicalize_item, item_size
 from tenure.adapters.dynamodb.writes import Delete, Put, UpdateWithin
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ __all__ = ["delete_item", "get_item", "put_item", "update_item"]
 def get_item(request: GetItem, _: RequestContext) -> Read:
     """Read one item, or a projection of it."""
     name = table_name(request.table_name)
-    key = settle_item(request.key)
+    key = canonicalize_item(request.key)
     projection = clauses.wanted(request)
     consistent = bool(request.consistent_read)
 
@@ -55,7 +55,7 @@ def put_item(request: PutItem, context: RequestContext) -> Write:
 
 def delete_item(request: DeleteItem, context: RequestContext) -> Write:
     """Delete an item."""
-    key = settle_item(request.key)
+    key = canonicalize_item(request.key)
     check_returned(request)
     condition = clauses.single_condition(request)
     return_old = request.return_values_on_condition_check_failure == "ALL_OLD"
@@ -64,7 +64,7 @@ def delete_item(request: DeleteItem, context: RequestContext) -> Write:
 
 def update_item(request: UpdateItem, context: RequestContext) -> Write:
     """Change attributes of an item."""
-    key = settle_item(request.key)
+    key = canonicalize_item(request.key)
     update, condition = clauses.update_and_condition(request)
     return_old = request.return_values_on_condition_check_failure == "ALL_OLD"
     return single(
@@ -74,7 +74,7 @@ def update_item(request: UpdateItem, context: RequestContext) -> Write:
 
 def checked_item(item: object) -> Item:
     """Return a new item in canonical form, and check its size."""
-    canonical = settle_item(item)
+    canonical = canonicalize_item(item)
     if item_size(canonical) > MAX_ITEM_BYTES:
         raise invalid("Item size has exceeded the maximum allowed size")
     return canonical

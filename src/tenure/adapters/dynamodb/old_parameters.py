@@ -10,7 +10,7 @@ from tenure.adapters.dynamodb.expressions.conditions import kind_of, ordered
 from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
 from tenure.adapters.dynamodb.expressions.syntax import Action, Path, Placeholder, Test
 from tenure.adapters.dynamodb.expressions.updates import ATTRIBUTE_UPDATES, Change, Update, bind, wrong_type
-from tenure.adapters.dynamodb.values import settle
+from tenure.adapters.dynamodb.values import canonicalize
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -59,7 +59,7 @@ class Values(Substitutions):
 
     def placeholder(self, value: Any) -> Placeholder:
         """Validate a value and return a new placeholder for it."""
-        settle(value)
+        canonicalize(value)
         name = f":{len(self.values)}"
         self.values[name] = value
         return Placeholder(name)

@@ -17,7 +17,7 @@ from tenure.adapters.dynamodb.expressions.path_tree import project
 from tenure.adapters.dynamodb.operation import Answer, Read
 from tenure.adapters.dynamodb.ranges import Range, key_range, key_tests
 from tenure.adapters.dynamodb.schema import MISMATCH, find_table, prefix, table_name
-from tenure.adapters.dynamodb.values import item_size, settle_item
+from tenure.adapters.dynamodb.values import canonicalize_item, item_size
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -44,7 +44,7 @@ OTHER_SEGMENT = "Invalid ExclusiveStartKey. Please use ExclusiveStartKey with co
 def query(request: Query, _: RequestContext) -> Read:
     """Read the items of one partition in sort key order."""
     old = {"KeyConditions": request.key_conditions, "QueryFilter": request.query_filter}
-    parameters = Asked(request, old, {"KeyConditionExpression": request.key_condition_expression})
+    parameters = ReadParameters(request, old, {"KeyConditionExpression": request.key_condition_expression})
     which = "KeyConditionExpression"
     if request.key_condition_expression is not None:
         tests = key_tests(which, parser.condition(which, request.key_condition_expression), parameters.given)
@@ -76,7 +76,7 @@ def query(request: Query, _: RequestContext) -> Read:
 
 def scan(request: Scan, _: RequestContext) -> Read:
     """Read the items of a table or segment. Items in the same partition stay together, in order."""
-    parameters = Asked(request, {"ScanFilter": request.scan_filter}, {})
+    parameters = ReadParameters(request, {"ScanFilter": request.scan_filter}, {})
     parameters.filter(request.scan_filter)
     parameters.given.finish()
     segment, segments = request.segment, request.total_segments
@@ -106,7 +106,7 @@ def scan(request: Scan, _: RequestContext) -> Read:
     return parameters.read(bounds, backwards=False, scan=True, outside=message)
 
 
-class Asked:
+class ReadParameters:
     """The validated parameters that Query and Scan have in common."""
 
     def __init__(self, request: Reading, old: dict[str, Any], new: dict[str, str | None]) -> None:
@@ -130,7 +130,7 @@ class Asked:
         )
         if request.conditional_operator is not None and not any(old.values()):
             raise invalid("ConditionalOperator cannot be used without Filter or Expected")
-        self.start = None if request.exclusive_start_key is None else settle_item(request.exclusive_start_key)
+        self.start = None if request.exclusive_start_key is None else canonicalize_item(request.exclusive_start_key)
         self.given = clauses.substitutions(
             request.expression_attribute_names,
             request.expression_attribute_values,

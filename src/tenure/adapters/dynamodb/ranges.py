@@ -8,7 +8,7 @@ from tenure.adapters.dynamodb import keys
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions import syntax
 from tenure.adapters.dynamodb.expressions.conditions import kind_of, ordered, written
-from tenure.adapters.dynamodb.expressions.lexer import complaint
+from tenure.adapters.dynamodb.expressions.lexer import expression_error
 from tenure.adapters.dynamodb.expressions.syntax import Path, Placeholder
 from tenure.adapters.dynamodb.schema import check_size, only, prefix
 
@@ -50,7 +50,7 @@ def key_tests(which: str, tree: Condition, given: Substitutions) -> dict[str, Ke
         if not isinstance(condition, syntax.Test) or condition.operator not in ALLOWED:
             operator = condition.operator if isinstance(condition, syntax.Test) else type(condition).__name__
             operator = {"Any": "OR", "Not": "NOT"}.get(operator, operator)
-            raise complaint(which, f"Invalid operator used in {which}: {operator}")
+            raise expression_error(which, f"Invalid operator used in {which}: {operator}")
         name, test = key_test(which, condition, given)
         if name in tests:
             raise invalid("KeyConditionExpressions must only contain one condition per key")
@@ -66,8 +66,8 @@ def key_test(which: str, test: syntax.Test, given: Substitutions) -> tuple[str, 
     path, *others = operands
     if not isinstance(path, Path) or not all(isinstance(other, Placeholder) for other in others):
         if operator == "BETWEEN" and isinstance(path, Placeholder):
-            raise complaint(which, f"Invalid operand used in {which}: {operator}")
-        raise complaint(which, f"Invalid condition in {which}: Multiple attribute names used in one condition")
+            raise expression_error(which, f"Invalid operand used in {which}: {operator}")
+        raise expression_error(which, f"Invalid condition in {which}: Multiple attribute names used in one condition")
     resolved = given.resolve(which, path)
     if len(resolved) > 1:
         raise invalid("KeyConditionExpressions cannot have conditions on nested attributes")
@@ -117,7 +117,7 @@ def sort_range(which: str, start: bytes, test: KeyTest) -> Range:
     operator, value = test.operator, test.values[0]
     if operator == "begins_with":
         if kind_of(value) == "N":
-            raise complaint(
+            raise expression_error(
                 which,
                 "Incorrect operand type for operator or function; operator or function: begins_with, operand type: N",
             )
@@ -127,7 +127,7 @@ def sort_range(which: str, start: bytes, test: KeyTest) -> Range:
     if operator == "BETWEEN":
         last = test.values[1]
         if ordered(value) > ordered(last):  # type: ignore[operator] # key attributes have an order
-            raise complaint(
+            raise expression_error(
                 which,
                 "The BETWEEN operator requires upper bound to be greater than or equal to lower bound; "
                 f"lower bound operand: AttributeValue: {written(value)}, "

@@ -52,13 +52,15 @@ class Verifier:
         Raises:
             ApiError: the signature is missing or invalid. The error has the name that SDKs expect.
         """
-        authorization = parse_authorization(said(headers, "authorization"))
-        stamp = said(headers, "x-amz-date")
+        authorization = parse_authorization(header_value(headers, "authorization"))
+        stamp = header_value(headers, "x-amz-date")
         check_time(stamp, authorization.day, now)
         secret = self.secrets.get(authorization.key)
         if secret is None:
             raise ApiError("UnrecognizedClientException", "The security token included in the request is invalid.")
-        signed = "\n".join(f"{name}:{BLANKS.sub(' ', said(headers, name).strip())}" for name in authorization.headers)
+        signed = "\n".join(
+            f"{name}:{BLANKS.sub(' ', header_value(headers, name).strip())}" for name in authorization.headers
+        )
         request = "\n".join(
             (method, quote(path, safe="/~"), "", signed, "", ";".join(authorization.headers), sha256(body).hexdigest())
         )
@@ -74,7 +76,7 @@ class Verifier:
             )
 
 
-def said(headers: Mapping[bytes, bytes], name: str) -> str:
+def header_value(headers: Mapping[bytes, bytes], name: str) -> str:
     """Return a header's value, or an empty string."""
     return headers.get(name.encode(), b"").decode("latin-1")
 

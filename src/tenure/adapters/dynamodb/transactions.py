@@ -13,7 +13,7 @@ from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
 from tenure.adapters.dynamodb.items import checked_item
 from tenure.adapters.dynamodb.operation import Answer, Read, Write
 from tenure.adapters.dynamodb.schema import find_table, table_name
-from tenure.adapters.dynamodb.values import item_size, settle_item
+from tenure.adapters.dynamodb.values import canonicalize_item, item_size
 from tenure.adapters.dynamodb.writes import Check, Delete, Put, UpdateWithin
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ def write_of(entry: TransactWriteItem) -> ItemWrite:
     return_old = action.return_values_on_condition_check_failure == "ALL_OLD"
     if entry.put is not None:
         return Put(name, checked_item(entry.put.item), condition, return_old)
-    key = settle_item(action.key)  # type: ignore[union-attr] # only Put has no key
+    key = canonicalize_item(action.key)  # type: ignore[union-attr] # only Put has no key
     if update is not None:
         return UpdateWithin(name, key, condition, return_old, update=update)
     return (Delete if entry.delete is not None else Check)(name, key, condition, return_old)
@@ -117,7 +117,7 @@ def transact_get_items(request: TransactGetItems, _: RequestContext) -> Read:
     gets = [entry.get for entry in request.transact_items]
     projections = []
     for entry in gets:
-        settle_item(entry.key)
+        canonicalize_item(entry.key)
         given = clauses.substitutions(
             entry.expression_attribute_names, None, {"ProjectionExpression": entry.projection_expression}
         )

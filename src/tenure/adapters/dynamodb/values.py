@@ -19,14 +19,14 @@ from tenure.adapters.dynamodb.errors import ApiError, invalid, malformed
 __all__ = [
     "Item",
     "Value",
+    "canonicalize",
+    "canonicalize_item",
     "check_name",
     "dump",
     "item_size",
     "load",
     "raw",
     "recorded_size",
-    "settle",
-    "settle_item",
     "value_size",
 ]
 
@@ -49,14 +49,14 @@ ENCODER = msgspec.json.Encoder()
 ITEM_DECODER = msgspec.json.Decoder(dict[str, dict[str, Any]])
 
 
-def settle_item(item: Any) -> Item:
+def canonicalize_item(item: Any) -> Item:
     """Validate and canonicalize every value in an item or key, in place."""
     if type(item) is not dict:
         raise malformed("Start of structure or map found where not expected")
     for name, value in item.items():
         if len(name) > LONG_NAME:
             check_name(name)
-        settle(value)
+        canonicalize(value)
     return item
 
 
@@ -69,7 +69,7 @@ def check_name(name: str) -> None:
         )
 
 
-def settle(value: Any, level: int = 1) -> None:
+def canonicalize(value: Any, level: int = 1) -> None:
     """Check a value that a client sent and bring it into canonical form, in place.
 
     Raises:
@@ -98,12 +98,12 @@ def settle(value: Any, level: int = 1) -> None:
         for name, inner in content.items():
             if len(name) > LONG_NAME:
                 check_name(name)
-            settle(inner, level + 1)
+            canonicalize(inner, level + 1)
     elif kind == "L":
         if type(content) is not list:
             raise wrong_type(content, "List")
         for inner in content:
-            settle(inner, level + 1)
+            canonicalize(inner, level + 1)
     elif kind == "B":
         check_binary(content)
     elif kind == "BOOL":
@@ -117,7 +117,7 @@ def settle(value: Any, level: int = 1) -> None:
                 "One or more parameter values were invalid: Null attribute value types must have the value of true"
             )
     else:
-        value[kind] = settled_set(kind, content)
+        value[kind] = canonical_set(kind, content)
 
 
 def keep_one(value: Value) -> None:
@@ -130,7 +130,7 @@ def keep_one(value: Value) -> None:
         raise invalid(f"Supplied AttributeValue has more than one datatypes set, {DATATYPES}")
 
 
-def settled_set(kind: str, members: Any) -> list[str]:
+def canonical_set(kind: str, members: Any) -> list[str]:
     """Return the members of a set in their canonical order.
 
     Raises:

@@ -30,13 +30,13 @@ class ItemWrite:
         table: the table's name.
         key: the item, or its key.
         condition: a predicate that the existing item must satisfy.
-        tell_on_failure: whether to include the existing item in the error if the condition fails.
+        return_old_on_failure: whether to include the existing item in the error if the condition fails.
     """
 
     table: str
     key: Item
     condition: Predicate | None = None
-    tell_on_failure: bool = False
+    return_old_on_failure: bool = False
 
     def check(self, table: Table) -> None:
         """Reject a key that does not match the table's key schema."""
@@ -65,7 +65,7 @@ class ItemWrite:
         ):
             old = values.load(record)
         if self.condition is not None and not self.condition(old or {}):
-            raise condition_failed(old if self.tell_on_failure else None)
+            raise condition_failed(old if self.return_old_on_failure else None)
         new = self.result(table, old)
         old_size = 0 if record is None else values.recorded_size(record)
         return Pending(table, store_key, record, Changed(old, new, old_size, 0 if new is None else item_size(new)))

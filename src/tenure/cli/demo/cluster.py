@@ -142,7 +142,7 @@ class DemoCluster:
         deadline = time.monotonic() + READY_S * max(1, len(started) // len(MEMBERS))
         for member, ready in started:
             if not ready.wait(max(0.0, deadline - time.monotonic())) or not member.report:
-                raise DemoFailure(f"member {member.id} did not start:\n{self.last_words(member)}")
+                raise DemoFailure(f"member {member.id} did not start:\n{self.log_tail(member)}")
 
     def _spawn(self, member: Member) -> tuple[Member, threading.Event]:
         command = [sys.executable, "-m", "tenure.cli", "serve", str(self.file), "--id", str(member.id)]
@@ -201,7 +201,7 @@ class DemoCluster:
         for member in self.members.values():
             self._signal(member, signal.SIGUSR1)
 
-    def unexpected_end(self) -> Member | None:
+    def exited_member(self) -> Member | None:
         """Return a member whose process has exited, or None."""
         for member in self.members.values():
             if member.process is not None and member.process.poll() is not None:
@@ -229,7 +229,7 @@ class DemoCluster:
             close_pipes(member)
         return codes
 
-    def last_words(self, member: Member, lines: int = 8) -> str:
+    def log_tail(self, member: Member, lines: int = 8) -> str:
         """Return the last lines of a member's log."""
         with contextlib.suppress(OSError):
             return "\n".join(member.log_path.read_text(encoding="utf-8", errors="replace").splitlines()[-lines:])

@@ -195,9 +195,9 @@ class Demo:
     def _look(self) -> None:
         from tenure.cli.demo.cluster import DemoFailure
 
-        ended = self.cluster.unexpected_end()
+        ended = self.cluster.exited_member()
         if ended is not None and not (self.failover and self.failover.how == "kill" and self.failover.old == ended.id):
-            raise DemoFailure(f"member {ended.id} exited unexpectedly:\n{self.cluster.last_words(ended)}")
+            raise DemoFailure(f"member {ended.id} exited unexpectedly:\n{self.cluster.log_tail(ended)}")
         leader = self._leader()
         if leader is not None and self._clients is None:
             from tenure.cli.demo.redis import RedisClients

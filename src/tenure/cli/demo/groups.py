@@ -107,8 +107,8 @@ class GroupsDemo:
         began, before, back_at = time.monotonic(), [0] * len(loads), None
         for second in itertools.takewhile(lambda elapsed: seconds is None or elapsed <= seconds, itertools.count(1)):
             time.sleep(max(0.0, began + second - time.monotonic()))
-            if (ended := self._cluster.unexpected_end()) is not None and ended is not self._failed:
-                raise DemoFailure(f"member {ended.id} exited unexpectedly:\n{self._cluster.last_words(ended)}")
+            if (ended := self._cluster.exited_member()) is not None and ended is not self._failed:
+                raise DemoFailure(f"member {ended.id} exited unexpectedly:\n{self._cluster.log_tail(ended)}")
             calls = [load.counts["calls"] for load in loads]
             for group, (now, earlier) in enumerate(zip(calls, before, strict=True)):
                 self._show_group(second, group, now - earlier)

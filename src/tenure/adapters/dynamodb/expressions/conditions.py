@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from tenure.adapters.dynamodb import numbers
 from tenure.adapters.dynamodb.expressions import syntax
-from tenure.adapters.dynamodb.expressions.lexer import complaint
+from tenure.adapters.dynamodb.expressions.lexer import expression_error
 from tenure.adapters.dynamodb.expressions.path_tree import found, shown
 from tenure.adapters.dynamodb.expressions.syntax import Call, Path, Placeholder
 from tenure.adapters.dynamodb.values import KINDS, Item, Value, binary_size
@@ -118,7 +118,7 @@ class TestBinder:
             resolved = substitutions.resolve(which, first)
             for other in test.operands[1:]:
                 if isinstance(other, Path) and substitutions.resolve(which, other) == resolved:
-                    raise complaint(
+                    raise expression_error(
                         which,
                         "The first operand must be distinct from the remaining operands for this operator or function; "
                         f"operator: {test.operator}, first operand: {shown(resolved)}",
@@ -209,12 +209,12 @@ class TestBinder:
                 f"upper bound operand: AttributeValue: {written(high)}"
             )
             if kind_of(low) != kind_of(high):
-                raise complaint(
+                raise expression_error(
                     self.which,
                     f"The BETWEEN operator requires same data type for lower and upper bounds; {bounds}",
                 )
             if ordered(low) > ordered(high):  # type: ignore[operator] # both have an order
-                raise complaint(
+                raise expression_error(
                     self.which,
                     f"The BETWEEN operator requires upper bound to be greater than or equal to lower bound; {bounds}",
                 )
@@ -240,13 +240,13 @@ class TestBinder:
         constant = self.constants[1]
         wanted = None if constant is None else constant["S"]
         if wanted is None:
-            raise complaint(
+            raise expression_error(
                 self.which,
                 "Incorrect operand type for operator or function; "
                 "operator or function: attribute_type, operand type: path",
             )
         if wanted not in KINDS:
-            raise complaint(
+            raise expression_error(
                 self.which,
                 f"Invalid attribute type name found; type: {wanted}, valid types: {{{','.join(sorted(KINDS))}}}",
             )
@@ -255,7 +255,7 @@ class TestBinder:
 
 def wrong_operand(which: str, name: str, value: Value) -> Exception:
     """Build the error for a request value whose type an operator or function does not accept."""
-    return complaint(
+    return expression_error(
         which,
         "Incorrect operand type for operator or function; "
         f"operator or function: {name}, operand type: {kind_of(value)}",

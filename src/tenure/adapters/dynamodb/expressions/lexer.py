@@ -7,7 +7,7 @@ from typing import NamedTuple, NoReturn
 
 from tenure.adapters.dynamodb.errors import ApiError, invalid
 
-__all__ = ["END", "Token", "Tokens", "complaint"]
+__all__ = ["END", "Token", "Tokens", "expression_error"]
 
 MAX_EXPRESSION_BYTES = 4096
 MAX_TOKEN_BYTES = 255
@@ -36,7 +36,7 @@ class Token(NamedTuple):
     end: int
 
 
-def complaint(which: str, reason: str) -> ApiError:
+def expression_error(which: str, reason: str) -> ApiError:
     """Build the error for an invalid expression. `which` names the request parameter."""
     return invalid(f"Invalid {which}: {reason}")
 
@@ -103,7 +103,7 @@ class Tokens:
 
     def refused(self, reason: str) -> ApiError:
         """Build a validation error for this expression."""
-        return complaint(self.which, reason)
+        return expression_error(self.which, reason)
 
     def fail(self, at: int | None = None) -> NoReturn:
         """Raise a syntax error, with context, for the token at `at` (by default, the next one)."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from tenure.adapters.dynamodb.expressions.lexer import complaint
+from tenure.adapters.dynamodb.expressions.lexer import expression_error
 
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb.expressions.substitutions import ResolvedPath
@@ -60,7 +60,7 @@ class PathTree(Generic[T]):
     def overlap_error(self, how: str, common: ResolvedPath, resolved: ResolvedPath) -> Exception:
         """Build the error for `resolved` and an earlier path that shares the prefix `common`."""
         other = next(path for path in self.planted if path[: len(common)] == common)
-        return complaint(
+        return expression_error(
             self.which,
             f"Two document paths {how} with each other; must remove or rewrite one of these paths; "
             f"path one: {shown(other)}, path two: {shown(resolved)}",

@@ -6,9 +6,9 @@ import re
 from typing import TYPE_CHECKING, Any
 
 from tenure.adapters.dynamodb.errors import ApiError, invalid
-from tenure.adapters.dynamodb.expressions.lexer import complaint
+from tenure.adapters.dynamodb.expressions.lexer import expression_error
 from tenure.adapters.dynamodb.expressions.syntax import Alias
-from tenure.adapters.dynamodb.values import check_name, settle, value_size
+from tenure.adapters.dynamodb.values import canonicalize, check_name, value_size
 
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb.expressions.syntax import Path, Placeholder
@@ -43,7 +43,7 @@ class Substitutions:
             if PLACEHOLDER.fullmatch(name) is None:
                 raise invalid(f'ExpressionAttributeValues contains invalid key: Syntax error; key: "{name}"')
             try:
-                settle(value)
+                canonicalize(value)
             except ApiError as error:
                 if error.name != "ValidationException":
                     raise
@@ -61,7 +61,7 @@ class Substitutions:
         """Return the attribute's name that `alias` stands for."""
         name = self.names.get(alias)
         if name is None:
-            raise complaint(
+            raise expression_error(
                 which,
                 f"An expression attribute name used in the document path is not defined; attribute name: {alias}",
             )
@@ -72,7 +72,7 @@ class Substitutions:
         """Return the value that `placeholder` stands for."""
         value = self.values.get(placeholder.name)
         if value is None:
-            raise complaint(
+            raise expression_error(
                 which,
                 f"An expression attribute value used in expression is not defined; attribute value: {placeholder.name}",
             )

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 from tenure.adapters.dynamodb import numbers
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions.conditions import kind_of
-from tenure.adapters.dynamodb.expressions.lexer import complaint
+from tenure.adapters.dynamodb.expressions.lexer import expression_error
 from tenure.adapters.dynamodb.expressions.path_tree import Branch, PathTree, found, project
 from tenure.adapters.dynamodb.expressions.syntax import Call, Placeholder
 from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, Item, Value, value_size
@@ -175,7 +175,7 @@ def bound(which: str, action: Action, substitutions: Substitutions) -> tuple[Res
     value = substitutions.value(which, action.operand)
     kind = kind_of(value)
     if kind not in SETS and (action.section == "DELETE" or kind != "N"):
-        raise complaint(
+        raise expression_error(
             which,
             "Incorrect operand type for operator or function; "
             f"operator: {action.section}, operand type: {kind}, typeSet: ALLOWED_FOR_{action.section}_OPERAND",
@@ -231,7 +231,7 @@ def new_value(which: str, operand: Operand, substitutions: Substitutions) -> Cal
     for each in operand.operands:
         if isinstance(each, Placeholder) and kind not in (value := substitutions.value(which, each)):
             label = "operator or function" if name == "list_append" else "operator"
-            raise complaint(
+            raise expression_error(
                 which,
                 f"Incorrect operand type for operator or function; {label}: {name}, operand type: {kind_of(value)}",
             )
