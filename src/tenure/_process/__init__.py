@@ -1,1 +1,1 @@
-"""What the process does to its libraries: forks, signals, suspends and gevent."""
+"""Support for process-level concerns: forks, signals, suspends and gevent."""

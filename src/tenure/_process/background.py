@@ -1,14 +1,14 @@
-"""`Background`: the one thread of a process on which tenure's services wait, as tasks of a private event loop.
+"""The per-process background thread, which runs tenure's services as tasks on a private event loop.
 
-It is an OS thread, also under gevent, so it goes on while the application computes. Tasks never block it, and the
-application's code never runs on it. State that only tasks touch needs no lock. While the thread
-sleeps, a helper thread may take its place for a moment: see `stand_in`.
+It is an OS thread even under gevent, so it keeps running while the application computes. Tasks never block it, and
+application code never runs on it. State that only tasks touch needs no lock. While the thread sleeps, a helper thread
+may briefly take its place; see `stand_in`.
 
-Other threads hand work over by `post`, which appends to a queue and writes a byte to a socket. That takes no lock, so
-it is safe in a signal handler, in a finaliser, and for a caller that is interrupted. `post` starts the thread if it is
-not running, and the thread ends when it has had no task for a while.
+Other threads submit work with `post`, which appends to a queue and writes a byte to a socket. That takes no lock, so it
+is safe in signal handlers and finalisers, and safe to interrupt. `post` starts the thread if needed, and the thread
+exits after a while without tasks.
 
-Where no thread may outlast a call, the thread runs only between `need` and `need_no_more`. Its tasks pause meanwhile.
+In processes that must not keep threads, it runs only between `need` and `need_no_more`, and tasks pause otherwise.
 """
 
 from __future__ import annotations
@@ -46,9 +46,9 @@ logger = get_logger("tenure.background")
 
 T = TypeVar("T")
 
-IDLE_S = 3.0  # without work, after which a thread ends
-STAND_IN_S = 0.01  # for which a helper waits until the thread sleeps
-NO_DESCRIPTOR_S = 0.02  # between two attempts to make the event loop
+IDLE_S = 3.0  # a thread exits after this long without work
+STAND_IN_S = 0.01  # how long a helper waits for the background thread to go to sleep
+NO_DESCRIPTOR_S = 0.02  # the delay between attempts to create the event loop
 ON_ITS_OWN_THREAD = "a finaliser cannot wait for the store: the collector has run it on tenure's background thread"
 
 start_new_thread = unpatched("_thread", "start_new_thread")
@@ -56,25 +56,25 @@ sleep = unpatched("time", "sleep")
 
 
 class Overdue(Exception):
-    """The work of `Background.run` has not ended in time, and is being cancelled."""
+    """The work passed to `Background.run` timed out, and is being cancelled."""
 
 
 class UnpatchedSocket(_socket.socket):
-    """A socket that gevent does not know. It stays open until the process ends, so it warns of nothing."""
+    """A socket that bypasses gevent. It may stay open until the process exits, so it emits no `ResourceWarning`."""
 
     def __del__(self) -> None:
         pass
 
 
 class RealTimeLoop(asyncio.SelectorEventLoop):
-    """Its timers keep running while a user's test freezes `time.monotonic`, so locks are still renewed."""
+    """An event loop whose timers ignore a test's frozen `time.monotonic`, so that locks are still renewed."""
 
     def time(self) -> float:
         return monotonic_s()
 
 
 def new_loop(turn: threading.Lock, awake: threading.Lock) -> asyncio.AbstractEventLoop:
-    """Return a loop that releases `turn` while it sleeps, and holds `awake` while it waits to have `turn` back.
+    """Create a loop that releases `turn` while it sleeps, and holds `awake` while it reacquires `turn`.
 
     `poll` keeps no state in the kernel. With `epoll`, a forked child could change what its parent waits for.
     """
@@ -111,7 +111,7 @@ class BackgroundCall(Generic[T]):
 
     def _end(self, task: asyncio.Task[T]) -> None:
         if not task.cancelled():
-            task.exception()  # its caller may have gone
+            task.exception()  # mark it as retrieved, since the caller may be gone
         self.notifier.notify()
 
     def is_done(self) -> bool:
@@ -128,39 +128,39 @@ class BackgroundCall(Generic[T]):
 
 
 class Background:
-    """Get it from `background()`.
+    """The handle for a process's background thread. Get it from `background()`.
 
     Attributes:
-        here: the mark of the process that it belongs to.
+        here: `here[0]` is true only in the process that created this object.
     """
 
     def __init__(self) -> None:
         process = this_process()
         self.here = process.here
-        self._heard, self._rung = (UnpatchedSocket(fileno=one.detach()) for one in socket.socketpair())
-        for one in (self._heard, self._rung):
-            one.setblocking(False)
-            process.close_in_children(one)
+        self._heard, self._rung = (UnpatchedSocket(fileno=end.detach()) for end in socket.socketpair())
+        for end in (self._heard, self._rung):
+            end.setblocking(False)
+            process.close_in_children(end)
         self._notes: collections.deque[tuple[Callable[..., object], tuple[Any, ...]]] = collections.deque()
-        self._driving = new_lock()  # only the thread itself takes it, so it shows that the thread lives
+        self._driving = new_lock()  # held by the background thread for as long as it runs
         self._thread: int | None = None
         self._turn = new_lock()  # free only while the thread sleeps and no helper stands in for it
         self._turn.acquire()
-        self._awake = new_lock()  # locks are not fair: a busy helper would take the turn again and again
+        self._awake = new_lock()  # locks are unfair, so without this a busy helper could starve the thread
         self._stand_in: int | None = None
         self._starting: set[object] = set()  # an entry for each thread that has not run yet
         self._needs: set[object] = set()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self._was_used = False
-        self._blocked: set[int] = set()  # signals, by the thread
+        self._blocked: set[int] = set()  # the signals that the thread has blocked
         self._idle_helpers: list[Helper] = []
         everyone.append(self)
 
-    # ------------------------------------------------------------------------------------------------------ any thread
+    # ------------------------------------------------------------------------------------------- called from any thread
 
     def post(self, function: Callable[..., object], *arguments: object) -> None:
-        """Have the thread call `function`, after all that was posted before. Returns at once.
+        """Queue a call to `function` on the background thread, and return immediately. Calls run in order.
 
         If no thread can be started now, the next call tries again.
         """
@@ -170,14 +170,14 @@ class Background:
                 self._wake()
 
     def start(self, work: Callable[[], Coroutine[Any, Any, object]]) -> None:
-        """Have the thread make a task of `work()`."""
+        """Run `work()` as a background task, without waiting for it."""
         self.post(lambda: self.spawn(work()))
 
     def run(self, work: Callable[[], Coroutine[Any, Any, T]], limit_s: float = math.inf) -> T:
-        """Run `work()` as a task, and block until it has ended. It is cancelled if the caller is interrupted.
+        """Run `work()` as a task, and wait for its result. The task is cancelled if the caller is interrupted.
 
         Raises:
-            Overdue: it has not ended within `limit_s` seconds.
+            Overdue: the task did not finish within `limit_s` seconds.
             RuntimeError: no thread can be started.
         """
         call = BackgroundCall(work)
@@ -190,7 +190,7 @@ class Background:
                 self.post(call.cancel)
 
     async def run_async(self, work: Callable[[], Coroutine[Any, Any, T]], limit_s: float = math.inf) -> T:
-        """`run` for the application's event loops."""
+        """Like `run`, but awaitable from the application's event loop."""
         call = BackgroundCall(work)
         try:
             self._notes.append((call.begin, (self,)))
@@ -201,7 +201,7 @@ class Background:
                 self.post(call.cancel)
 
     def wait_for(self, notifier: Notifier, condition: Callable[[], object], limit_s: float = math.inf) -> bool:
-        """`Notifier.wait_for`, for a condition that a task makes true. Returns early after a signal handler's fork."""
+        """Wait until a background task makes `condition()` true. Returns early in a signal handler's forked child."""
         if self.is_current_thread():
             raise RuntimeError(ON_ITS_OWN_THREAD)
         reason = object()
@@ -223,14 +223,14 @@ class Background:
             self.need_no_more(reason)
 
     def need(self, reason: object) -> None:
-        """Have the thread run, also where it may not stay. Raises `RuntimeError` if it cannot be started."""
+        """Run the thread, even in a process that must not keep threads. Raises `RuntimeError` if it cannot start."""
         if not may_keep_threads():
             self._needs.add(reason)
         if self.here[0] and (self._notes or not self._driving.locked()):
             self._wake()
 
     def need_no_more(self, reason: object) -> None:
-        """The reverse of `need`. Where the thread may not stay, the last call returns once it has gone."""
+        """Undo `need`. In a process that must not keep threads, the last call waits for the thread to exit."""
         if reason not in self._needs or not self.here[0]:
             return
         self._needs.discard(reason)
@@ -240,14 +240,14 @@ class Background:
             sleep(0.0002)
 
     def is_current_thread(self) -> bool:
-        """Whether the caller runs on the thread, as a finaliser may, or in its place."""
+        """Whether the caller is on the background thread, as a finaliser can be, or inside `stand_in`."""
         return thread_id() in (self._thread, self._stand_in)
 
     def stand_in(self, function: Callable[..., T], *arguments: object) -> T | None:
-        """In a function given to `aside`: call `function` while no task runs, so it may touch the tasks' state.
+        """Call `function` from an `aside` helper while no task runs, so that it can access the tasks' state.
 
         That saves waking the thread. Like a task, `function` must not block. It must not use the event loop either.
-        Returns None without the call if the thread stays busy, or waits for its turn.
+        Returns None without calling it if the thread stays busy or is waiting to resume.
         """
         if self._awake.locked() or not self._turn.acquire(timeout=STAND_IN_S):
             return None
@@ -262,7 +262,7 @@ class Background:
         return bool(self._needs) or may_keep_threads()
 
     def _has_threads(self) -> bool:
-        """A thread needs the GIL until its last frame has ended, which is after it has released any lock."""
+        """Whether a background thread still exists. Checks frames, since a thread needs the GIL after unlocking."""
         if self._starting:
             return True
         return any(stack_of(top)[-1].f_code is Background._drive.__code__ for top in sys._current_frames().values())
@@ -270,35 +270,35 @@ class Background:
     def _wake(self) -> None:
         try:
             self._rung.send(b"\0")
-        except OSError as error:  # it is full, so the thread will look
+        except OSError as error:  # the socket is full, so a wake-up is already pending
             if is_from_signal_handler(error):
                 raise
         if not self._driving.locked() and self._is_wanted() and not sys.is_finalizing():
             entry = object()
             try:
                 self._starting.add(entry)
-                start_new_thread(self._drive, (entry,))  # one too many ends at once
+                start_new_thread(self._drive, (entry,))  # a redundant thread exits immediately
             except BaseException:
                 self._starting.discard(entry)
                 raise
 
-    # ------------------------------------------------------------------------------------------------------ its thread
+    # ---------------------------------------------------------------------------------- called on the background thread
 
     def spawn(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Make a task whose error nobody waits for. The error is logged."""
+        """Create a fire-and-forget task, logging any exception that it raises."""
         task = self.create_task(coroutine)
         task.add_done_callback(log_failure)
         return task
 
     def create_task(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Make a task that keeps the thread alive."""
+        """Create a task that keeps the thread alive."""
         task = asyncio.create_task(coroutine, context=contextvars.Context())
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
     async def aside(self, function: Callable[..., T], *arguments: object) -> T:
-        """Call a function that blocks or is not ours, in another OS thread. Cancelling does not stop the function."""
+        """Run blocking or third-party code in a helper OS thread. Cancellation does not stop the function."""
         if not may_keep_threads():
             return function(*arguments)
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
@@ -310,7 +310,7 @@ class Background:
         return await future
 
     async def hosted(self, name: str, function: Callable[[], T]) -> T:
-        """Like `aside`, in a new thread of the application's kind: under gevent, a greenlet."""
+        """Like `aside`, but in a new application thread, which under gevent is a greenlet."""
         if not may_keep_threads():
             return function()
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
@@ -325,12 +325,12 @@ class Background:
     def _outcome(
         self, future: asyncio.Future[T], function: Callable[..., T], arguments: tuple[object, ...]
     ) -> Callable[[], None]:
-        """Call `function`, and return the call that hands its outcome to `future`."""
+        """Call `function`, and return a callback that delivers its outcome to `future`."""
         try:
             result = function(*arguments)
         except BaseException as error:
             if not self.here[0]:
-                raise  # it ends a child that the function has forked
+                raise  # the function forked; let the exception end the child
             failure = error if isinstance(error, Exception) else RuntimeError(repr(error))
             return partial(self.post, settle, future, future.set_exception, failure)
         return partial(self.post, settle, future, future.set_result, result)
@@ -348,7 +348,7 @@ class Background:
             finally:
                 self._thread = None
                 self._driving.release()
-            # A caller that found `_driving` still held has started no thread for its work, so look for such work again.
+            # A caller that saw `_driving` still held did not start a thread, so check again for pending work.
             if not (self._needs or (self._notes and may_keep_threads())):
                 return
 
@@ -367,12 +367,12 @@ class Background:
             loop.close()
 
     def _wait_for_loop(self) -> asyncio.AbstractEventLoop | None:
-        """A loop needs two descriptors. A caller may rely on this thread already, so it waits until they are free."""
+        """Create the event loop, waiting for two free descriptors if necessary, since callers already rely on it."""
         has_warned = False
         while self._is_wanted() and not sys.is_finalizing():
             try:
                 with contextlib.closing(_socket.socket()), contextlib.closing(_socket.socket()):
-                    pass  # a loop that is half made would print an error when it is collected
+                    pass  # probe first: a partly built loop prints an error when it is collected
                 return new_loop(self._turn, self._awake)
             except OSError as error:
                 if error.errno not in (errno.EMFILE, errno.ENFILE):
@@ -398,7 +398,7 @@ class Background:
 
     def _end_if_idle(self) -> None:
         loop = asyncio.get_running_loop()
-        self._take_notes()  # of a caller that was interrupted before it could notify
+        self._take_notes()  # a caller may have been interrupted before it could wake the thread
         if not self._tasks and not self._was_used and not self._needs:
             loop.stop()
         self._was_used = False
@@ -406,7 +406,7 @@ class Background:
 
 
 class Helper:
-    """A thread for `Background.aside`. While it has no work it is in the list `idle`, and it ends after a while."""
+    """A worker thread for `Background.aside`. It waits in the `idle` list between jobs, and exits after `IDLE_S`."""
 
     def __init__(self, idle: list[Helper]) -> None:
         self._idle = idle
@@ -416,7 +416,7 @@ class Helper:
         start_new_thread(self._serve, ())
 
     def give(self, work: Callable[[], Callable[[], None]]) -> None:
-        """`work` returns the call that reports its outcome."""
+        """Run `work` on this thread. It must return a callback that reports its outcome."""
         self._work.append(work)
         self._given.release()
 
@@ -424,11 +424,11 @@ class Helper:
         while True:
             if self._given.acquire(timeout=IDLE_S):
                 report = self._work.pop()()
-                self._idle.append(self)  # first, so that the next call needs no new thread
+                self._idle.append(self)  # before reporting, so that the next call can reuse this thread
                 report()
                 del report
             else:
-                with contextlib.suppress(ValueError):  # it has just been chosen
+                with contextlib.suppress(ValueError):  # `aside` has just picked this helper
                     self._idle.remove(self)
                     return
 
@@ -443,5 +443,5 @@ def log_failure(task: asyncio.Task[Any]) -> None:
         logger.error("a task of tenure's background thread has failed", exc_info=error)
 
 
-everyone: list[Background] = []  # a child keeps its parent's, so that the parent's tasks are never finalised there
+everyone: list[Background] = []  # keeps the parent's tasks from being finalised in a forked child
 background = PerProcess(Background).get

@@ -1,6 +1,7 @@
-"""Celery's prefork pool. Its main process forks at any time, and a child would inherit the locks that a job holds.
+"""Support for Celery's prefork pool. Celery itself is never imported.
 
-So the children continue the schedules of the main process, as the workers of gunicorn do. Celery is never imported.
+The main process can fork at any time, and a child would inherit a running job's locks. So the children run the main
+process's schedules instead, as gunicorn's workers do.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ is_child = False
 
 
 def prepare_child(start: Callable[[], object]) -> None:
-    """Right after a fork: if this process becomes a child of the pool, have it call `start` once it is set up."""
+    """Arrange for a new pool child to call `start` once it is set up. Must be called right after the fork."""
     if (signals := sys.modules.get("celery.signals")) is None:
         return
 
@@ -43,18 +44,18 @@ def prepare_child(start: Callable[[], object]) -> None:
 
 
 def started_worker(frames: list[FrameType]) -> Any:
-    """Return Celery's `WorkController` if it has begun to work, else None."""
+    """Return Celery's `WorkController` if it has started, otherwise None."""
     starts = (frame for frame in frames if module_of(frame) == WORKER and frame.f_code.co_name == "start")
     return next((frame.f_locals.get("self") for frame in starts), None)
 
 
 def has_started() -> bool:
-    """Whether the pool may have forked already. Its children then lack what is declared now."""
+    """Whether the pool may already have forked, so that its children would miss schedules declared now."""
     return WORKER in sys.modules and started_worker(running_frames()) is not None
 
 
 def leaves_runs_to_children() -> bool:
-    """Whether this is the main process of a pool that always has a forked child, or may still become one."""
+    """Whether this is, or may become, the main process of a pool that always has at least one forked child."""
     if WORKER not in sys.modules and COMMAND not in sys.modules:
         return False
     frames = running_frames()

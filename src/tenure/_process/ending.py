@@ -1,21 +1,21 @@
-"""The end of a program, in two steps.
+"""Cleans up at program exit in two steps: finish running work, then release what the program holds in the group.
 
-When the main thread ends, Python shuts its thread pools, joins the other threads, and then calls `atexit`. Work under
-way may need those pools, so it finishes before all that. What the program holds in the group is given back last, just
-before its members and connections close. While a thread lives that is no daemon, the program has not ended.
+When the main thread exits, Python shuts down its thread pools, joins the other threads, and then runs `atexit` hooks.
+Running work may need those pools, so it finishes first. The release comes last, just before members and connections
+close. The program counts as running while any non-daemon thread is alive.
 
-A pool's thread may be idle, may work for a run, or may have the program's main loop. Only shutting the pools tells
-which. So work under way finishes first, and new work is taken again if Python still waits for the pools after that.
+A pool thread may be idle, working for a scheduled job, or running the program's main loop. Only shutting down the pools
+reveals which. So running work finishes first, and new work resumes if Python is still waiting for the pools after that.
 
-uvicorn skips all those hooks: after its shutdown it restores the default action of SIGTERM, and raises the signal
-again. Restoring frees uvicorn's own handler. A finaliser notices that instant, and installs a handler that takes
-the steps and then lets the signal end the process. Until then no handler of ours exists, and uvicorn is not changed.
-Every handler is watched, but a module-level function that wraps uvicorn's is never freed. So wrapping gets a warning.
+uvicorn skips all these hooks: after shutting down, it restores SIGTERM's default action and raises the signal again.
+That frees uvicorn's handler, which triggers our finaliser. It installs a handler that cleans up and then lets the
+signal kill the process. Until then, we install no handler and do not patch uvicorn. Every handler is watched, but a
+module-level function that wraps uvicorn's is never freed, so wrapping triggers a warning.
 
-A worker of uvicorn that stops for another reason, such as Ctrl-C, takes the ordinary exit. Its parent's SIGTERM arrives
-in the middle of that, so there the handler takes the steps too, unless a second Ctrl-C has come. The steps wait for
-other threads, and the interrupted code may hold a lock that those need, such as one of `threading` or `logging`. So
-that signal is postponed until the main thread itself waits.
+A uvicorn worker that stops for another reason, such as Ctrl-C, exits normally. Its parent's SIGTERM arrives during that
+exit, so the handler cleans up then too, unless there was a second Ctrl-C. Cleanup waits for other threads, which may
+need a lock that the interrupted code holds, such as one in `threading` or `logging`. So the signal is postponed until
+the main thread is itself waiting.
 """
 
 from __future__ import annotations
@@ -44,53 +44,53 @@ if TYPE_CHECKING:
 
 __all__ = ["closing", "finish", "finishing_work", "giving_back", "pausing_work", "prepare", "take", "watch_sigterm"]
 
-with contextlib.suppress(RuntimeError):  # the main thread has ended already
-    import concurrent.futures.thread  # noqa: F401 - the later hook runs first, and this adds that of the pools
+with contextlib.suppress(RuntimeError):  # the main thread has already exited
+    import concurrent.futures.thread  # noqa: F401 - registers the pools' exit hook now, so that ours runs before it
 
 logger = get_logger("tenure.background")
 
 IS_FREE_THREADED = "t" in getattr(sys, "abiflags", "")
-IDLE_POOLS_S = 0.5  # in which Python joins the threads of idle pools
+IDLE_POOLS_S = 0.5  # the time allowed for Python to join idle pool threads
 POSTPONEMENT_S = 0.05
-MAX_POSTPONEMENTS = 20  # a main thread that never waits must end too
+MAX_POSTPONEMENTS = 20  # a main thread that never waits must still exit eventually
 
-start_new_thread = unpatched("_thread", "start_new_thread")  # it needs no lock of `threading`
+start_new_thread = unpatched("_thread", "start_new_thread")  # needs none of `threading`'s locks
 sleep = unpatched("time", "sleep")
-thread_id = unpatched("_thread", "get_ident")  # not that of `waiting`, which would make the keeper import asyncio
+thread_id = unpatched("_thread", "get_ident")  # importing it from `waiting` would load asyncio in the keeper
 
-# Modules add their steps when they are imported. A step may be called repeatedly, and in a child that has not used it.
+# Modules add their steps on import. A step must be idempotent, and safe in a child that never used its module.
 pausing_work: list[Callable[[], object]] = []
 finishing_work: list[Callable[[], object]] = []
 giving_back: list[Callable[[], object]] = []
-closing: list[Callable[[], object]] = []  # the exit hooks that close members; the latest runs first, as in `atexit`
+closing: list[Callable[[], object]] = []  # hooks that close members; run in reverse order, as in `atexit`
 
 
 class Ending:
     """The exit hooks of one process.
 
     Attributes:
-        has_begun: whether the main thread has ended.
-        outlasts_sigterm: whether this is a worker that is exiting already, and takes its steps despite a SIGTERM.
+        has_begun: whether the main thread has exited.
+        outlasts_sigterm: whether this worker is already exiting, and should finish cleaning up despite a SIGTERM.
     """
 
     def __init__(self) -> None:
         self.has_begun = self.outlasts_sigterm = False
         self._paused_until = 0.0
         self._interrupted: list[tuple[FrameType, int]] = []  # the frame and instruction of each postponed SIGTERM
-        with contextlib.suppress(RuntimeError):  # the main thread has ended already
+        with contextlib.suppress(RuntimeError):  # the main thread has already exited
             threading._register_atexit(self._after_main_thread)  # type: ignore[attr-defined]
         atexit.register(finish)
         if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
             from multiprocessing.util import Finalize
 
-            Finalize(None, self._after_target, exitpriority=-50)  # its forked children skip `atexit`
+            Finalize(None, self._after_target, exitpriority=-50)  # forked `multiprocessing` children skip `atexit`
 
     def is_pausing(self) -> bool:
-        """Whether no new work may begin, because the program may be about to end."""
+        """Whether new work must wait, because the program may be about to exit."""
         return now_s() < self._paused_until
 
     def postpone_sigterm(self, frame: FrameType) -> bool:
-        """Have SIGTERM sent again, unless the last one has interrupted the same instruction. Returns whether it is."""
+        """Resend SIGTERM later, unless the last one interrupted the same instruction. Returns True if postponed."""
         position = (frame, frame.f_lasti)
         if position in self._interrupted[-1:] or len(self._interrupted) >= MAX_POSTPONEMENTS:
             return False
@@ -109,7 +109,7 @@ class Ending:
             take(finishing_work)
             return
         self._paused_until = math.inf
-        atexit.register(take, finishing_work)  # the latest hook runs first
+        atexit.register(take, finishing_work)  # the hook registered last runs first
         take(pausing_work)
         self._paused_until = now_s() + IDLE_POOLS_S
 
@@ -133,13 +133,13 @@ def has_pool() -> bool:
 
 
 def goes_on() -> bool:
-    """Whether the program has threads that Python waits for, other than those of its pools."""
+    """Whether Python will wait for any threads other than pool threads before exiting."""
     pooled, ours = pool_threads(), (threading.current_thread(), threading.main_thread())
-    return any(not one.daemon and one not in ours and one not in pooled for one in threading.enumerate())
+    return any(not thread.daemon and thread not in ours and thread not in pooled for thread in threading.enumerate())
 
 
 def take(steps: list[Callable[[], object]]) -> None:
-    """Call each step, and log its error."""
+    """Run each step, logging any exception."""
     for step in steps:
         try:
             step()
@@ -151,35 +151,36 @@ def take(steps: list[Callable[[], object]]) -> None:
 
 
 def finish() -> None:
-    """Take both steps. An exit hook that closes a member calls this first, since the order of hooks is not known."""
+    """Run both cleanup steps. Hooks that close a member call this first, since the order of exit hooks is unknown."""
     take(finishing_work)
     take(giving_back)
 
 
 endings = PerProcess(Ending)
-watched_handlers = PerProcess(set[int])  # the ids of SIGTERM's handlers, while those live
-has_told = PerProcess(list[bool])  # not empty once a warning would be repeated, or come too late
+watched_handlers = PerProcess(set[int])  # the ids of the live SIGTERM handlers being watched
+has_told = PerProcess(list[bool])  # non-empty once the warning has been logged, or would be too late
 
 
 def prepare() -> Ending:
-    """Install the exit hooks. Call it before the process takes work or a lock."""
+    """Install the exit hooks. Must be called before the process accepts work or acquires a lock."""
     watch_sigterm()
     return endings.get()
 
 
 def watch_sigterm() -> None:
-    """Notice when the present handler of SIGTERM is dropped. Any thread; call it again, as a server may start later."""
+    """Watch for the current SIGTERM handler to be freed. Thread-safe. Call it again in case a server starts later."""
     watched = watched_handlers.get()
     if watched and IS_FREE_THREADED and threading.get_ident() != threading.main_thread().ident:
         return  # without the GIL, `getsignal` can crash while the main thread frees the handler
-    [key] = map(id, map(_signal.getsignal, [signal.SIGTERM]))  # in one instruction: a reference would delay the drop
+    # One instruction, so no reference keeps the handler alive.
+    [key] = map(id, map(_signal.getsignal, [signal.SIGTERM]))
     if key not in watched and callable(handler := signal.getsignal(signal.SIGTERM)):
         watched.add(id(handler))
-        told = has_told.get()
-        with contextlib.suppress(TypeError):  # it allows no weak reference
-            weakref.finalize(handler, after_handler, id(handler), watched, told).atexit = False
-        if not told and replaces_uvicorns(handler):
-            told.append(True)
+        warned = has_told.get()
+        with contextlib.suppress(TypeError):  # the handler does not support weak references
+            weakref.finalize(handler, after_handler, id(handler), watched, warned).atexit = False
+        if not warned and replaces_uvicorns(handler):
+            warned.append(True)
             logger.warning(
                 "the application has replaced uvicorn's handler of SIGTERM, so a stop may cut scheduled runs off and "
                 "leave locks taken: close the store at the end of the application's lifespan"
@@ -189,7 +190,7 @@ def watch_sigterm() -> None:
 def replaces_uvicorns(handler: object) -> bool:
     server = getattr(sys.modules.get("uvicorn.server"), "Server", object)
     if not hasattr(server, "capture_signals") or isinstance(getattr(handler, "__self__", None), server):
-        return False  # before 0.29, uvicorn raises no signal
+        return False  # before 0.29, uvicorn does not re-raise the signal
     return os.getpid() != 1 and is_called_by(main_stack(), "uvicorn.server")
 
 
@@ -200,9 +201,9 @@ def after_handler(key: int, watched: set[int], told: list[bool]) -> None:
         if (ending := endings.if_made()) is not None and is_called_by(frames, *KNOWN.working):
             servers = (frame.f_locals.get("self") for frame in frames if is_called_by([frame], *KNOWN.raising))
             if any(getattr(server, "force_exit", False) for server in servers):
-                return  # a second Ctrl-C has come
+                return  # the user pressed Ctrl-C twice
             ending.outlasts_sigterm = True
-        if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL and os.getpid() != 1:  # the kernel spares PID 1
+        if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL and os.getpid() != 1:  # by default, PID 1 ignores SIGTERM
             signal.signal(signal.SIGTERM, end_by_sigterm)
 
 
@@ -219,8 +220,8 @@ def end_by_sigterm(number: int, frame: FrameType | None) -> None:
     try:
         signal.signal(number, lambda *_: None)  # systemd and the server's parent may each send one
         if is_exiting:
-            signal.signal(signal.SIGINT, signal.default_int_handler)  # that of asyncio would only cancel a task
-        if is_exiting or is_from_server:  # else the program may have gone on
+            signal.signal(signal.SIGINT, signal.default_int_handler)  # asyncio's handler would only cancel a task
+        if is_exiting or is_from_server:  # otherwise the program may have kept running after its server stopped
             finish()
             take(closing[::-1])
     finally:

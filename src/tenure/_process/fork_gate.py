@@ -1,16 +1,16 @@
-"""Keeps `os.fork` out of the sections in which tenure's threads may hold a lock of Python's or of the application's.
+"""Delays `os.fork` during critical sections in which tenure's threads may hold an interpreter or application lock.
 
-A child inherits such a lock without the thread that would release it. So it hangs when it imports the same module, or
-prints to the same stream. Sections run side by side. A fork waits for those under way, and new ones wait for the fork.
+A child would inherit such a lock without the thread that releases it, and hang on importing the same module or printing
+to the same stream. Sections run concurrently. A fork waits for running sections, and new ones wait for the fork.
 
-Every wait ends by itself, since a section may hang or need the forking thread. For the same reason, an entry does no
-lasting harm if a signal handler's exception or a fork without hooks leaves it behind. Any thread.
+Every wait has a timeout, since a section may hang or depend on the forking thread. So a stale entry, left by a signal
+handler's exception or a fork without hooks, does no lasting harm. Thread-safe.
 """
 
 from __future__ import annotations
 
 import contextlib
-import logging  # its fork hook takes a lock that sections need, and hooks that are registered later run earlier
+import logging  # imported first so that our fork hook runs before logging's, which takes a lock that sections need
 import os
 from typing import TYPE_CHECKING
 
@@ -22,22 +22,23 @@ if TYPE_CHECKING:
 
 __all__ = ["delaying_forks", "get_logger"]
 
-# A section that is older than this delays no fork. It is short, because Python drops the exception of a signal handler
-# that runs in a fork hook, and because a section may need a lock that another hook has taken.
+# The longest that a section can delay a fork. It is short because Python drops exceptions from signal handlers that run
+# in a fork hook, and because a section may need a lock that another hook has taken.
 SECTION_S = 0.1
 POLL_S = 0.0005
 
 sleep = unpatched("time", "sleep")
 thread_id = unpatched("_thread", "get_ident")
 
-# By OS thread: until when the other side waits. Each side adds its entry before it looks, so one always sees the other.
+# OS thread id -> how long the other side must wait, as a deadline. Each side registers before it checks, so at least
+# one sees the other.
 sections: dict[int, float] = {}
 forks: dict[int, float] = {}
 
 
 @contextlib.contextmanager
 def delaying_forks() -> Iterator[None]:
-    """Run a block as a section: an `os.fork` in another thread comes before or after it."""
+    """Make `os.fork` in other threads wait until this block exits, for at most `SECTION_S`."""
     thread = thread_id()
     if sections.get(thread, 0) > now_s():  # a fork may be waiting for the outer section
         sections[thread] = now_s() + SECTION_S
@@ -45,7 +46,8 @@ def delaying_forks() -> Iterator[None]:
         return
     try:
         sections[thread] = latest = now_s() + SECTION_S
-        while has_others(forks) and now_s() < latest + SECTION_S:  # forks of several threads may overlap without end
+        # Bounded, since overlapping forks could go on forever.
+        while has_others(forks) and now_s() < latest + SECTION_S:
             sections.pop(thread, None)
             sleep(POLL_S)
             sections[thread] = now_s() + SECTION_S
@@ -55,14 +57,14 @@ def delaying_forks() -> Iterator[None]:
 
 
 def get_logger(name: str) -> logging.Logger:
-    """Return the logger of this name, and have its handlers run as a section."""
+    """Return the named logger, patched to delay forks while its handlers run."""
     logger = logging.getLogger(name)
 
     def handle(record: logging.LogRecord) -> None:
         with delaying_forks():
             type(logger).handle(logger, record)
 
-    vars(logger).setdefault("handle", handle)  # no subclass, since the application may have made the logger already
+    vars(logger).setdefault("handle", handle)  # not a subclass, since the logger may already exist
     return logger
 
 

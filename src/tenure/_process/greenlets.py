@@ -1,4 +1,4 @@
-"""Notices gevent, which turns threads into greenlets of one OS thread. It never imports gevent first."""
+"""Detects gevent, which turns threads into greenlets on one OS thread. Never imports it unless it is in use."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 __all__ = ["application_hub", "gevent_monkey", "note_hub", "start_like_the_host", "starter", "unpatched"]
 
-hubs: dict[None, Any] = {}  # the one that runs the application's greenlets
+hubs: dict[None, Any] = {}  # the hub that runs the application's greenlets
 
 
 def gevent_monkey() -> Any:
@@ -29,7 +29,7 @@ def unpatched(module: str, name: str) -> Any:
 
 
 def starter() -> Callable[[str, Callable[[], None]], None]:
-    """Return a function by which any OS thread starts one like the caller's: under gevent, a greenlet of its hub."""
+    """Return a thread-safe function that starts a thread, or under gevent a greenlet on the caller's hub."""
     if gevent_monkey() is None:
         return lambda name, body: threading.Thread(target=body, name=name, daemon=True).start()
     from gevent import get_hub, spawn
@@ -62,9 +62,11 @@ def start_like_the_host(name: str, body: Callable[[], object]) -> None:
 
 
 def application_hub() -> Any:
-    """Gevent tells only a thread's own hub. A worker that was patched after the fork may never have called tenure."""
+    """Return the application's hub. If none was recorded, search the heap: gevent only exposes the caller's own."""
     if (hub := hubs.get(None)) is None or hub.loop is None:
         kind = sys.modules["gevent.hub"].Hub
-        found = (one for one in gc.get_referrers(kind) if type(one) is kind and one.main_hub and one.loop is not None)
-        hubs[None] = hub = next(found, None)
+        candidates = (
+            obj for obj in gc.get_referrers(kind) if type(obj) is kind and obj.main_hub and obj.loop is not None
+        )
+        hubs[None] = hub = next(candidates, None)
     return hub

@@ -1,4 +1,4 @@
-"""What tenure must know about the servers that it runs in: which process is their main one, and which will work."""
+"""Detects the server that tenure runs in, and whether this is its main process or a worker."""
 
 from __future__ import annotations
 
@@ -39,25 +39,25 @@ ARBITER = "gunicorn.arbiter"
 PENDING_S = 2.0
 
 for_workers: list[Callable[[], object]] = []
-this_worker: list[object] = []  # gunicorn's object for this process, if it was forked after our import
-main_pids: set[int] = set()  # of gunicorn's main process, once that is known
+this_worker: list[object] = []  # gunicorn's worker object, if this process was forked after tenure was imported
+main_pids: set[int] = set()  # the pid of gunicorn's main process, once known
 
 
 def has_threads() -> bool:
-    """Whether threads run between two requests. Before 2.0.27, uWSGI keeps the GIL unless it has `--enable-threads`."""
+    """Whether threads can run between requests. Before 2.0.27, uWSGI holds the GIL without `--enable-threads`."""
     return bool(getattr(sys.modules.get("uwsgi"), "has_threads", True))
 
 
 def may_keep_threads() -> bool:
-    """Whether a thread of ours may outlast the call that has started it."""
+    """Whether tenure may leave a thread running after the call that started it returns."""
     return "uwsgi" not in sys.modules or (has_threads() and not is_uwsgi_master())
 
 
 def block_uwsgi_signals() -> set[int]:
-    """In a worker of uWSGI, keep the signals that end it away from this thread. Returns those that it has blocked.
+    """In a uWSGI worker, block the termination signals in this thread. Returns the newly blocked signals.
 
-    uWSGI's handlers run Python's exit in whichever thread gets the signal, and after a stall that may be any. Outside
-    the main thread, that exit never reaches the hooks that release locks.
+    uWSGI's handlers shut Python down in whichever thread gets the signal, which after a stall can be any thread.
+    Outside the main thread, that shutdown never reaches the hooks that release locks.
     """
     if "uwsgi" not in sys.modules or not may_keep_threads():
         return set()
@@ -68,7 +68,7 @@ def block_uwsgi_signals() -> set[int]:
 
 
 def unblock_signals(blocked: set[int]) -> None:
-    """Undo `block_uwsgi_signals` in this thread. It would take a pending signal then, so the main thread goes first."""
+    """Undo `block_uwsgi_signals` in this thread, after letting the main thread take any pending signal."""
     if blocked:
         deadline = monotonic_s() + PENDING_S
         while signal.sigpending() & blocked and monotonic_s() < deadline:
@@ -77,19 +77,19 @@ def unblock_signals(blocked: set[int]) -> None:
 
 
 def is_main_process() -> bool:
-    """Whether this is the main process of gunicorn or uWSGI. It reaps every child, so no job must run in it."""
+    """Whether this is gunicorn's or uWSGI's main process. It reaps every child, so jobs must not run in it."""
     if is_uwsgi_master():
         return True
     if ARBITER not in sys.modules or this_worker:
         return False
     frames = [] if os.getpid() in main_pids else running_frames()
     if is_called_by(frames, ARBITER) and not is_called_by(frames, f"{ARBITER}.spawn_worker"):
-        main_pids.add(os.getpid())  # it stays that, also while it spawns a worker
+        main_pids.add(os.getpid())  # remember it, since the stack looks like a worker's while one is spawned
     return os.getpid() in main_pids
 
 
 def starves_greenlets() -> bool:
-    """Whether threads are greenlets here that will not run: gunicorn's main process waits without yielding."""
+    """Whether this is gunicorn's main process under gevent, which never yields to other greenlets."""
     monkey = gevent_monkey()
     return monkey is not None and monkey.is_module_patched("threading") and is_main_process()
 
@@ -102,12 +102,12 @@ def is_server_worker() -> bool:
 
 
 def is_spawning(frames: list[FrameType]) -> bool:
-    """Whether `multiprocessing` is still preparing this new process, as by importing its parent's script."""
+    """Whether `multiprocessing` is still setting up this process, for example by importing the parent's script."""
     return is_called_by(frames, "multiprocessing.spawn") and not is_called_by(frames, "multiprocessing.process")
 
 
 def in_workers(start: Callable[[], object]) -> None:
-    """Have each worker that gunicorn, uWSGI or Celery forks from here call `start` when it begins. It must not wait."""
+    """Call `start`, which must not block, in each worker that gunicorn, uWSGI or Celery forks from this process."""
     if is_uwsgi_master():
         in_uwsgi_workers(start)
     elif start not in for_workers:
@@ -115,12 +115,12 @@ def in_workers(start: Callable[[], object]) -> None:
 
 
 def is_booting() -> bool:
-    """Whether this is a new worker of gunicorn that does not serve yet. Until it does, gevent may still patch it."""
+    """Whether this is a gunicorn worker that is still booting, and so may yet be patched by gevent."""
     return not all(getattr(worker, "booted", True) for worker in this_worker)
 
 
 def after_fork() -> None:
-    callers = (one for one in stack_of(sys._getframe().f_back) if not module_of(one).startswith("gevent."))
+    callers = (frame for frame in stack_of(sys._getframe().f_back) if not module_of(frame).startswith("gevent."))
     if (caller := next(callers, None)) is None:
         return
     function = (module_of(caller), caller.f_code.co_name)
@@ -132,7 +132,7 @@ def after_fork() -> None:
 
 
 def begin_worker() -> None:
-    for start in list(for_workers):  # noqa: PERF101 - a start may add another
+    for start in list(for_workers):  # noqa: PERF101 - a callback may register another
         start()
 
 
@@ -143,7 +143,7 @@ if hasattr(os, "register_at_fork"):
 def loading_module() -> FrameType | None:
     """Return the outermost frame of a module that the caller's thread is importing, other than `__main__`.
 
-    `__spec__._initializing` would not do: uWSGI and mod_wsgi load the application without it.
+    `__spec__._initializing` is not enough: uWSGI and mod_wsgi load the application without setting it.
     """
     for frame in reversed(stack_of(sys._getframe(1))):
         name = frame.f_globals.get("__name__", "")
@@ -154,9 +154,9 @@ def loading_module() -> FrameType | None:
 
 
 def still_runs(frame: FrameType) -> bool:
-    """Whether the frame of a module has not ended, in whichever thread or greenlet."""
+    """Whether a module's frame is still executing, in any thread or greenlet."""
     try:
-        frame.clear()  # the names of a module are not part of its frame
+        frame.clear()  # harmless, since a module's globals are not stored in its frame
     except RuntimeError:
         return True
     return False

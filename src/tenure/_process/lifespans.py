@@ -1,7 +1,8 @@
-"""`Lifespans`: whether a server of uvicorn is starting or shutting down in this process. Any thread.
+"""Detects whether a uvicorn server is starting or shutting down in this process. Thread-safe.
 
-An application opens what its jobs need in its *lifespan*, which uvicorn begins before it serves and ends before the
-process does. uvicorn announces neither. So its `Server` objects are found through frames and tasks, and only read.
+An application opens the resources for its jobs in its *lifespan*, which uvicorn enters before serving and leaves before
+the process exits. uvicorn signals neither event, so we find its `Server` objects through frames and tasks, and inspect
+them without changing them.
 """
 
 from __future__ import annotations
@@ -24,25 +25,25 @@ if TYPE_CHECKING:
 
 __all__ = ["lifespans"]
 
-STARTING_S = 60.0  # the longest that a start counts, since a lifespan may wait for a run
-EXITING_S = 2.0  # after its server has gone, a program that has not begun its exit goes on
-SEARCH_S = 0.25  # between two searches, once a server is known or expected
-REST_FACTOR = 50  # times the processor time of a walk through all tasks, of which there may be tens of thousands
+STARTING_S = 60.0  # stop waiting for startup after this long, since a lifespan may itself wait for a job
+EXITING_S = 2.0  # a program that has not begun to exit this long after its server stopped is assumed to continue
+SEARCH_S = 0.25  # the search interval once a server is known or expected
+REST_FACTOR = 50  # pause for this multiple of a task scan's CPU time; there may be tens of thousands of tasks
 SERVER = "uvicorn.server"
-LIFESPAN = "uvicorn.lifespan"  # only a server that starts imports it
+LIFESPAN = "uvicorn.lifespan"  # imported only when a server starts
 STARTUP = "uvicorn.lifespan.on.startup"  # waits until the application has started
 LOOP_RUNNERS = ("asyncio.runners", "asyncio.base_events", "nest_asyncio")
 
 
 def is_shutting_down(server: Any) -> bool:
-    """At its limit on requests, a server leaves `should_exit` false. It stops listening before its lifespan ends."""
+    """Whether `server` is stopping. Checks the listeners too, since the request limit does not set `should_exit`."""
     if server.should_exit or getattr(server.server_state, "lame_duck", False):
         return True
     return not all(listener.is_serving() for listener in getattr(server, "servers", ()))
 
 
 def owners_of(frames: list[FrameType], *modules: str) -> Iterator[Any]:
-    """Yield `self` of those frames of `modules` that run a server or an event loop."""
+    """Yield `self` from each frame in `modules` that runs a server or an event loop."""
     for frame in frames:
         if (
             frame.f_code.co_name in ("run", "run_until_complete", "run_forever", "serve")
@@ -53,19 +54,19 @@ def owners_of(frames: list[FrameType], *modules: str) -> Iterator[Any]:
 
 def awaiting_frames(frames: list[FrameType], besides: asyncio.AbstractEventLoop | None = None) -> list[FrameType]:
     """Return the frames of all suspended coroutines in the event loops that `frames` run, except the loop `besides`."""
-    found = []
+    suspended = []
     loops = {getattr(owner, "_loop", owner) for owner in owners_of(frames, *LOOP_RUNNERS)}
     for loop in loops - {None, besides}:
         for task in asyncio.all_tasks(loop):
             awaited: Any = task.get_coro()
             while (frame := getattr(awaited, "cr_frame", None)) is not None:
-                found.append(frame)
+                suspended.append(frame)
                 awaited = awaited.cr_await
-    return found
+    return suspended
 
 
 class Lifespans:
-    """Get it from `lifespans()`. Each attribute is replaced as a whole, so a race costs only a second search."""
+    """Tracks uvicorn servers; get it from `lifespans()`. Updates are atomic, so a race only causes an extra search."""
 
     def __init__(self) -> None:
         self._servers: set[Any] = set()
@@ -73,13 +74,13 @@ class Lifespans:
         self._starting_until: float | None = None
 
     def is_starting(self) -> bool:
-        """Whether a server has not finished its start, or is about to be made. That is true for a minute at most."""
+        """Whether a server is starting or about to be created. Stays true for at most a minute."""
         self._look()
         return now_s() < (self._starting_until or -math.inf)
 
     def is_in_startup(self) -> bool:
-        """Whether a lifespan has begun and not yet completed its start. That leaves out the application's import."""
-        if LIFESPAN not in sys.modules or ((known := self._servers) and all(one.started for one in known)):
+        """Whether a lifespan's startup is running. Importing the application does not count."""
+        if LIFESPAN not in sys.modules or ((known := self._servers) and all(server.started for server in known)):
             return False
         frames = running_frames()
         return is_called_by([*frames, *awaiting_frames(frames)], STARTUP)
@@ -102,27 +103,27 @@ class Lifespans:
 
     def _search(self) -> None:
         frames = running_frames() if SERVER in sys.modules else main_stack()
-        servers = {one for one in self._servers if one.started and not is_shutting_down(one)}
+        servers = {server for server in self._servers if server.started and not is_shutting_down(server)}
         if SERVER in sys.modules:
             servers.update(owners_of(frames, SERVER))
             if LIFESPAN in sys.modules and (not servers or self._servers - servers):
                 servers.update(self._search_tasks(frames))
-            servers.discard(None)  # its frame has just ended
+            servers.discard(None)  # from a frame that has just returned
         is_expected = not servers and (is_called_by(frames, *KNOWN.preparing) or is_spawning(frames))
-        if is_expected or not all(one.started for one in servers):
+        if is_expected or not all(server.started for server in servers):
             self._starting_until = self._starting_until or now_s() + STARTING_S
         else:
             self._starting_until = None
         self._servers, self._searched_at = servers, now_s()
 
     def _search_tasks(self, frames: list[FrameType]) -> set[Any]:
-        """Return the servers to which only a coroutine refers, as under gunicorn. During a rest, those known before."""
+        """Find servers that only a coroutine refers to, as under gunicorn. While throttled, return the known ones."""
         if now_s() < self._rests_until:
             return self._servers
         began = time.thread_time()
-        found = set(owners_of(awaiting_frames(frames, asyncio._get_running_loop()), SERVER))  # that is tenure's loop
+        servers = set(owners_of(awaiting_frames(frames, asyncio._get_running_loop()), SERVER))  # skip tenure's own loop
         self._rests_until = now_s() + REST_FACTOR * (time.thread_time() - began)
-        return found
+        return servers
 
 
 lifespans = PerProcess(Lifespans).get

@@ -1,7 +1,7 @@
 """A reentrant lock that the application's greenlets can share with tenure's OS threads.
 
-gevent's locks can lose a wake-up between two OS threads, and the waiter then sleeps for ever. The standard library's
-lock takes all greenlets of a thread for one owner, and blocks all of them while one waits.
+gevent's locks can lose a wake-up between two OS threads, leaving the waiter asleep forever. The standard library's lock
+treats all of a thread's greenlets as one owner, and blocks them all while one waits.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ POLL_S = 0.001
 
 
 class GreenletMutex:
-    """Its waiters poll, so no wake-up passes between threads. It suits short sections that are rarely contended."""
+    """A polling lock, which needs no wake-ups between threads. Suitable for short, rarely contended sections."""
 
     __slots__ = ("_owner",)
 
     def __init__(self) -> None:
-        self._owner: dict[None, list[Any]] = {}  # the greenlet, and how often it has entered
+        self._owner: dict[None, list[Any]] = {}  # [owning greenlet, recursion depth]
 
     def acquire(self) -> bool:
         gevent = sys.modules["gevent"]

@@ -1,4 +1,4 @@
-"""The table of what tenure knows about servers. Each cell names packages, modules or functions that frames may show."""
+"""The packages, modules and functions by which tenure recognises each server's activity in stack frames."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ __all__ = ["KNOWN"]
 class Server(NamedTuple):
     loading: tuple[str, ...] = ()  # imports the application in order to serve it
     embedding: tuple[str, ...] = ()  # a module that exists only inside the server
-    supervising: tuple[str, ...] = ()  # starts workers that import the application anew, and waits for them
-    serving: tuple[str, ...] = ()  # answers requests, although it was called by the former
-    working: tuple[str, ...] = ()  # runs a worker of such a supervisor
+    supervising: tuple[str, ...] = ()  # starts workers that re-import the application, and waits for them
+    serving: tuple[str, ...] = ()  # serves requests itself, even when called from `supervising` code
+    working: tuple[str, ...] = ()  # runs a supervisor's worker
     importing: tuple[str, ...] = ()  # imports the module that is served, and does nothing else
     preparing: tuple[str, ...] = ()  # will run the lifespan of a server that `lifespans.py` can find
     keeping: tuple[str, ...] = ()  # runs a worker that starts the keeper by default
@@ -51,4 +51,4 @@ SERVERS = {
         importing=("gunicorn.util.import_app", "granian._internal.load_module"),
     ),
 }
-KNOWN = Server(*(sum(column, ()) for column in zip(*SERVERS.values(), strict=True)))  # all rows in one
+KNOWN = Server(*(sum(column, ()) for column in zip(*SERVERS.values(), strict=True)))  # all servers combined

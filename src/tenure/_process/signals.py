@@ -1,4 +1,4 @@
-"""Copes with signal handlers that raise: tells their exceptions from those of a call, and leaves no lock held."""
+"""Helpers for signal handlers that raise: recognise their exceptions, and avoid leaving locks held."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ T = TypeVar("T")
 
 
 def is_from_signal_handler(error: BaseException) -> bool:
-    """Whether a signal handler raised `error`, which then belongs to the program and must end the call.
+    """Whether a signal handler raised `error`, in which case it must propagate to the program.
 
-    The class does not tell: an alarm's handler usually raises `TimeoutError`, as a socket does. But only a handler is
-    called with its caller's frame as an argument.
+    The exception's class is no guide: an alarm handler usually raises `TimeoutError`, as a socket does. But only a
+    handler receives its caller's frame as an argument.
     """
     for (interrupted, _), (called, _) in pairwise(walk_tb(error.__traceback__)):
         for value in called.f_locals.values():
@@ -29,12 +29,12 @@ def is_from_signal_handler(error: BaseException) -> bool:
 
 
 def under_lock(lock: threading.RLock, function: Callable[..., T], *arguments: object) -> T:
-    """Like `with lock`. There, Python 3.14 may run a handler between `__enter__` and the block."""
+    """Call `function` under `lock`. With `with`, Python 3.14 may run a handler between `__enter__` and the block."""
     try:
         lock.acquire()
         return function(*arguments)
     finally:
         try:
             lock.release()
-        except RuntimeError:  # the wait for it was interrupted
+        except RuntimeError:  # `acquire` was interrupted
             pass

@@ -1,4 +1,4 @@
-"""What this process is doing now. Servers do not announce themselves, but their frames show them."""
+"""Inspects this process's stack frames, which are the only sign of what its server is doing."""
 
 from __future__ import annotations
 

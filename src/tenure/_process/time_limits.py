@@ -1,4 +1,4 @@
-"""`time_limit`: `asyncio.timeout` for code that runs in a task of the application."""
+"""A variant of `asyncio.timeout` for code that runs in the application's tasks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ __all__ = ["time_limit"]
 
 @contextlib.asynccontextmanager
 async def time_limit(limit_s: float | None) -> AsyncIterator[None]:
-    """Raise `TimeoutError` after `limit_s`, also in a task that cleans up after its cancellation.
+    """Raise `TimeoutError` after `limit_s`, even in a task that is cleaning up after being cancelled.
 
     Before Python 3.11.3, `asyncio.timeout` raises `CancelledError` in such a task.
     """

@@ -1,7 +1,7 @@
-"""`AttachedStore`: the base of the shared stores, which keep their `aio` and `json` objects.
+"""The base class for shared stores, which caches their `aio` and `json` objects.
 
-Building one of those costs more than a read. They refer to the store, so keeping them makes a reference cycle. That
-would delay the closing of a forgotten plain store, but a forgotten shared store stays attached anyway.
+Creating either object costs more than a read, but caching it creates a reference cycle. That would delay closing an
+unreferenced plain store. An unreferenced shared store stays attached anyway.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ __all__ = ["AttachedStore"]
 
 
 class AttachedStore(Store):
-    """The kept objects reach the member through the store's backend, so they follow a fork and a takeover."""
+    """A store with cached `aio` and `json` objects. They use its backend, so they survive forks and takeovers."""
 
     def _own(self, backend: Backend) -> None:
         super()._own(backend)
@@ -27,5 +27,5 @@ class AttachedStore(Store):
         self._find_aio = weakref.ref(self._kept_aio)
 
     def _end_companions(self) -> None:
-        self._kept_aio = self._kept_json = None  # so that a closed store and its descriptors need no garbage collection
+        self._kept_aio = self._kept_json = None  # break the cycle, so that the descriptors are freed promptly
         super()._end_companions()

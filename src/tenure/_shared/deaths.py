@@ -1,8 +1,8 @@
-"""Release on death (rule 20): the holder gives back the locks of an attached process that has ended.
+"""Release on death (rule 20): the holder releases the locks of an attached process that has died.
 
-The process sends a pidfd of itself, and for each such lock the request that releases it. Only the pidfd proves a death:
-a closed connection does not, and a stopped process is alive (H54). A request names its acquisition's random number, so
-a late one frees no other holder's lock (H55). Whatever gets lost here leaves the lock to its TTL.
+The process sends its own pidfd, and a release request for each such lock. Only the pidfd proves a death: a closed
+connection does not, and a stopped process is alive (H54). Each request includes the acquisition's random number, so a
+late request cannot release another owner's lock (H55). If a request is lost, the lock expires with its TTL.
 """
 
 from __future__ import annotations
@@ -22,13 +22,14 @@ if TYPE_CHECKING:
 
 __all__ = ["FEATURE", "DeathWatch", "has_ended", "pidfd_of", "pidfd_of_parent"]
 
-FEATURE = "releases_on_death"  # in the handshake; an older holder would take these messages for arguments (H58)
-EXIT_S = 1.0  # a dying process closes its connections shortly before its pidfd shows its end
+# Advertised in the handshake, since an older holder would mistake these messages for arguments (H58).
+FEATURE = "releases_on_death"
+EXIT_S = 1.0  # a dying process closes its connections shortly before its pidfd reports the exit
 SYS_PIDFD_OPEN = 434
 
 
 def pidfd_of(pid: int) -> Descriptor | None:
-    """Return a pidfd; None if the process has gone, or the kernel or a sandbox has none."""
+    """Open a pidfd. Returns None if the process is gone, or if the kernel or a sandbox does not allow it."""
     try:
         return private(lambda: Descriptor(open_pidfd(pid)))
     except (OSError, ImportError):
@@ -36,7 +37,7 @@ def pidfd_of(pid: int) -> Descriptor | None:
 
 
 def open_pidfd(pid: int) -> int:
-    """A Python that was built with old kernel headers, as conda's is, lacks `os.pidfd_open` on every kernel."""
+    """Call pidfd_open, through ctypes if Python was built with old kernel headers, as conda's is."""
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     import ctypes
@@ -48,45 +49,45 @@ def open_pidfd(pid: int) -> int:
 
 
 def pidfd_of_parent() -> Descriptor | None:
-    """Like `pidfd_of`. The parent's id may be reused after its end, so it is checked again."""
+    """Open a pidfd for the parent process. Rechecks the pid, which can be reused once the parent exits."""
     parent = os.getppid()
     pidfd = pidfd_of(parent)
     return pidfd if os.getppid() == parent else None
 
 
 def has_ended(pidfd: Descriptor, wait_s: float | None = 0) -> bool:
-    """Whether all threads of a process have ended, now or within `wait_s`. None waits without limit."""
+    """Wait up to `wait_s` (indefinitely if None) for a process to exit completely. Returns whether it has."""
     events = select.poll()
     events.register(pidfd.fileno(), select.POLLIN)
     return any(event & select.POLLIN for _, event in events.poll(None if wait_s is None else wait_s * 1000))
 
 
 class DeathWatch:
-    """The holder's side, for the thread that serves one process."""
+    """Watches one attached process for the holder. Used by the thread that serves that process."""
 
     def __init__(self) -> None:
         self._pidfd: Descriptor | None = None
         self._requests: set[bytes] = set()
 
     def note(self, message: tuple[bytes, bool], descriptors: Sequence[Descriptor]) -> None:
-        """Take a message of `ReleaseSender`."""
+        """Handle a message from a `ReleaseSender`."""
         request, is_wanted = message
         self._pidfd = self._pidfd or next(iter(descriptors), None)
         (self._requests.add if is_wanted else self._requests.discard)(request)
 
     def await_message(self, connection: socket.socket) -> None:
-        """Raise `ConnectionError` if the process ends instead. Its forked child may keep the connection open."""
+        """Wait for a message. Raises `ConnectionError` if the process dies, even if a child keeps the socket open."""
         if self._pidfd is not None:
             events = select.poll()
-            for one in (connection, self._pidfd):
-                events.register(one.fileno(), select.POLLIN)
+            for source in (connection, self._pidfd):
+                events.register(source.fileno(), select.POLLIN)
             if connection.fileno() not in dict(events.poll()):
                 raise ConnectionError("the other process has ended")
 
     def follow(self, release: Callable[[bytes], None], is_closing: Callable[[], bool]) -> None:
-        """The connection has ended: submit the requests when the process does, unless the holder closes first.
+        """After a disconnect, submit the release requests once the process dies, unless the holder closes first.
 
-        It waits for a process that is dying now, since a keeper may end with this connection.
+        The first wait is synchronous, because a keeper may exit as soon as this connection is gone.
         """
         if (pidfd := self._pidfd) is None or not self._requests or is_closing():
             return

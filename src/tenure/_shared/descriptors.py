@@ -1,7 +1,7 @@
 """Descriptors that a forked child closes as soon as it notices the fork (rule A3).
 
-Processes learn of each other's end from sockets that close and locks that are released. A copy in a child would hide
-that end. So a descriptor is opened and registered in one step, which `os.fork` does not interrupt.
+Processes detect each other's exit through closed sockets and released locks. A copy in a child would hide the exit. So
+a descriptor is opened and registered in one step, which `os.fork` cannot interrupt.
 """
 
 from __future__ import annotations
@@ -41,15 +41,15 @@ class Descriptor:
         self._numbers = [number]
 
     def fileno(self) -> int:
-        """Return its number; -1 once it is closed."""
+        """Return the descriptor's number, or -1 if it is closed."""
         return next(iter(self._numbers), -1)
 
     def detach(self) -> int:
-        """Return its number, and leave it open; -1 once it is closed."""
+        """Give up ownership without closing the descriptor. Returns its number, or -1 if it is closed."""
         return self._numbers.pop() if self._numbers else -1
 
     def close(self, _close: Callable[[int], None] = os.close) -> None:
-        """Close it. May be repeated, even while the interpreter exits."""
+        """Close the descriptor. Safe to call repeatedly, even during interpreter shutdown."""
         if self._numbers:
             _close(self._numbers.pop())
 
@@ -57,38 +57,38 @@ class Descriptor:
 
 
 def private(make: Callable[[], C]) -> C:
-    """Return what `make` opens, which must not block."""
-    made: C = under_lock(opening.get(), closed_in_children, lambda: [make()])[0]
-    return made
+    """Open a resource with `make`, which must not block, and have forked children close it."""
+    resource: C = under_lock(opening.get(), closed_in_children, lambda: [make()])[0]
+    return resource
 
 
 def private_descriptors(make: Callable[[], Iterable[int]]) -> list[Descriptor]:
-    """Own the descriptors that `make` opens."""
+    """Wrap the descriptors that `make` opens, and have forked children close them."""
     return under_lock(opening.get(), closed_in_children, lambda: [Descriptor(number) for number in make()])
 
 
 def private_pair(kind: int = socket.SOCK_STREAM) -> tuple[socket.socket, socket.socket]:
-    """Return two connected sockets."""
+    """Return a socket pair that forked children close."""
     pair = under_lock(opening.get(), closed_in_children, lambda: list(socket.socketpair(socket.AF_UNIX, kind)))
-    for one in pair:
-        one.settimeout(None)  # whatever `socket.setdefaulttimeout` says
+    for end in pair:
+        end.settimeout(None)  # override `socket.setdefaulttimeout`
     return pair[0], pair[1]
 
 
 def between_forks(function: Callable[..., T], *arguments: object) -> T:
-    """Call a function that opens and closes descriptors of its own. `os.fork` in another thread waits meanwhile."""
+    """Call a function that uses temporary descriptors, blocking `os.fork` in other threads until it returns."""
     return under_lock(opening.get(), function, *arguments)
 
 
 def closed_in_children(make: Callable[[], list[Any]]) -> list[Any]:
-    made = make()
-    for one in made:
-        this_process().close_in_children(one)
-    return made
+    resources = make()
+    for resource in resources:
+        this_process().close_in_children(resource)
+    return resources
 
 
 def hang_up(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
-    """End a connection and wake the threads that wait on it. Its descriptor stays open, so any thread may call this."""
+    """Shut down a connection and wake its waiters. Thread-safe, because the descriptor stays open."""
     with contextlib.suppress(OSError):
         connection.shutdown(how)
 

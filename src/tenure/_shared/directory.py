@@ -1,10 +1,12 @@
-"""`SharedDirectory`: where the processes of a machine find the holder of a member, or choose one.
+"""The directory through which a machine's processes find or elect the holder of a member.
 
-The holder has the *holder lock*, an `flock` on the directory itself, from before it opens the member until after it has
-closed it. Only the process with the holder lock touches `member.sock`. The data has a lock of its own, which also keeps
-out processes that do not share. Each attached process has a read lock on the directory, by which a new one learns that
-the member is about to be taken over. The lock covers one byte, whose offset is the *generation* of the holder that the
-process was attached to last. So a new holder learns whether all processes have returned.
+The holder takes the *holder lock*, an `flock` on the directory itself, before opening the member, and keeps it until
+the member is closed. Only that process modifies `member.sock`. A separate lock on the data also keeps out processes
+that do not share.
+
+Each attached process holds a read lock on the directory, which tells a new process to expect a takeover. It covers one
+byte, whose offset is the *generation* of the process's last holder. That lets a new holder check whether all processes
+have reattached.
 """
 
 from __future__ import annotations
@@ -34,12 +36,12 @@ class SharedDirectory:
     """A member's directory, held open.
 
     Attributes:
-        path: its absolute path, without links.
+        path: its absolute path, with symlinks resolved.
         identity: its device and inode.
     """
 
     def __init__(self, path: str | os.PathLike[str], identity: tuple[int, int] | None = None) -> None:
-        """Open it, or make it. A forked child passes the `identity` that its parent has found."""
+        """Open the directory, creating it if needed. A forked child passes its parent's `identity`."""
         self.path = Path(os.path.realpath(path))
         try:
             if identity is None and not self.path.exists():
@@ -51,7 +53,7 @@ class SharedDirectory:
         except OSError as error:
             raise self.unusable(error) from error
         self.identity = identity_of(self._handle)
-        self._socket = Path(f"/proc/self/fd/{self._handle.fileno()}/{SOCKET}")  # a socket's path ends at 108 bytes
+        self._socket = Path(f"/proc/self/fd/{self._handle.fileno()}/{SOCKET}")  # socket paths are limited to 108 bytes
 
     def reopened(self) -> SharedDirectory:
         """Return the same directory for a forked child, which has closed its parent's descriptor."""
@@ -63,7 +65,7 @@ class SharedDirectory:
         return StorageError(message, path=str(self.path), errno=error.errno)
 
     def take_holder_lock(self) -> Descriptor | None:
-        """Take the holder lock, unless another process has it. It lasts until all copies of the result are closed."""
+        """Take the holder lock, or return None if it is taken. Closing all copies of the descriptor releases it."""
         holder_lock = open_directory(self.path, self.identity)
         try:
             fcntl.flock(holder_lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -72,7 +74,7 @@ class SharedDirectory:
         return holder_lock
 
     def mark_attached(self, generation: int | None) -> None:
-        """Tell other processes that this one would take the member over; with None, that it would not."""
+        """Mark this process as attached to `generation` and ready to take over. None clears the mark."""
         if generation is None:
             file_lock(self._handle, fcntl.F_OFD_SETLK, fcntl.F_UNLCK)
             return
@@ -81,16 +83,16 @@ class SharedDirectory:
             file_lock(self._handle, fcntl.F_OFD_SETLK, fcntl.F_UNLCK, others)
 
     def has_attached(self) -> bool:
-        """Whether another process would take the member over."""
+        """Whether another process is attached and ready to take over the member."""
         return file_lock(self._handle, fcntl.F_OFD_GETLK, fcntl.F_WRLCK) != fcntl.F_UNLCK
 
     def connect(self, *, to_greeter: bool = False) -> socket.socket | None:
-        """Connect to the holder; None if none accepts connections now."""
+        """Connect to the holder. Returns None if no holder is accepting connections."""
         connection = private(lambda: socket.socket(socket.AF_UNIX))
         connection.setblocking(False)
         try:
             if to_greeter:
-                connection.bind("")  # the kernel chooses an address, which is all that the greeter looks at
+                connection.bind("")  # autobind: the greeter recognises its clients by their having an address
             connection.connect(str(self._socket))
         except OSError as error:
             connection.close()
@@ -101,7 +103,7 @@ class SharedDirectory:
         return connection
 
     def listen(self, listener: socket.socket) -> None:
-        """Listen on the socket, replacing one that a killed holder has left."""
+        """Listen on `member.sock`, replacing any stale socket left by a killed holder."""
         self.remove_socket()
         listener.bind(str(self._socket))
         self._socket.chmod(0o600)
@@ -109,11 +111,11 @@ class SharedDirectory:
         listener.listen(socket.SOMAXCONN)
 
     def has_data(self) -> bool:
-        """Whether its path still leads to the files of a member."""
+        """Whether a member's files still exist at this path."""
         return (self.path / "identity").exists()
 
     def has_socket(self) -> bool:
-        """Whether the socket's file exists. A cleaner of old files may have removed it."""
+        """Whether the socket file exists. A temporary-file cleaner may have removed it."""
         return self._socket.is_socket()
 
     def remove_socket(self) -> None:
@@ -123,14 +125,14 @@ class SharedDirectory:
 
 
 def new_generation() -> int:
-    """Return the generation of a new holder."""
+    """Pick a random generation for a new holder."""
     return NO_GENERATION + 1 + (int.from_bytes(os.urandom(8)) >> 4)
 
 
 def have_all_returned(holder_lock: Descriptor, generation: int) -> bool:
-    """Whether no process is left that has yet to attach to this generation's holder."""
+    """Whether all attached processes have reattached to the holder with this `generation`."""
     return all(
-        file_lock(holder_lock, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, one) == fcntl.F_UNLCK for one in all_but(generation)
+        file_lock(holder_lock, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, span) == fcntl.F_UNLCK for span in all_but(generation)
     )
 
 
@@ -139,20 +141,20 @@ def all_but(generation: int) -> list[tuple[int, int]]:
 
 
 def file_lock(directory: Descriptor, command: int, kind: int, span: tuple[int, int] = (0, 0)) -> int:
-    """`span` is an offset and a length; the length 0 has no end."""
+    """Run an `fcntl` lock command and return the lock type. `span` is (offset, length); length 0 is unbounded."""
     try:
         return int(FILE_LOCK.unpack(fcntl.fcntl(directory, command, FILE_LOCK.pack(kind, 0, *span, 0)))[0])
-    except OSError:  # this file system has no such locks, so any process may take over
+    except OSError:  # the file system does not support these locks, so any process may take over
         return fcntl.F_UNLCK
 
 
 def open_directory(path: Path, identity: tuple[int, int] | None) -> Descriptor:
     opened = private(lambda: Descriptor(os.open(path, os.O_RDONLY | os.O_DIRECTORY)))
-    if identity not in (None, identity_of(opened)):  # an open store must not continue with other data
+    if identity not in (None, identity_of(opened)):  # an open store must not switch to different data
         raise OSError(errno.ESTALE, "the directory was replaced while the store was open")
     return opened
 
 
 def identity_of(directory: Descriptor) -> tuple[int, int]:
-    found = os.fstat(directory.fileno())
-    return found.st_dev, found.st_ino
+    status = os.fstat(directory.fileno())
+    return status.st_dev, status.st_ino

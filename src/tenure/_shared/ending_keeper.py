@@ -1,4 +1,4 @@
-"""Waits for a keeper that is about to end, so that a process which does not share can open its directory."""
+"""Waits for an exiting keeper, so that its directory can be opened without `shared=True`."""
 
 from __future__ import annotations
 
@@ -17,25 +17,25 @@ __all__ = ["IS_ENDING", "await_ending_keeper"]
 
 IS_ENDING = "is_ending"  # a query that only a keeper answers
 POLL_S = 0.01
-ANSWER_S = 5.0  # the keeper may be stopped
+ANSWER_S = 5.0  # the reply timeout, in case the keeper is suspended
 LIMIT_S = 60.0
 
 
 def await_ending_keeper(path: str | os.PathLike[str]) -> None:
-    """Return once the directory's holder has gone, or is known to stay."""
+    """Wait until the directory's holder has exited, or is known to keep running."""
     deadline = monotonic_s() + LIMIT_S
     try:
         directory = SharedDirectory(path)
         while monotonic_s() < deadline and may_be_ending(directory):
             time.sleep(POLL_S)
-    except (OSError, StorageError):  # it belongs to another user, or does not answer
+    except (OSError, StorageError):  # the holder belongs to another user, or does not answer
         return
 
 
 def may_be_ending(directory: SharedDirectory) -> bool:
     if directory.has_attached():
         return False
-    if (connection := directory.connect()) is None:  # a holder has the holder lock until it has closed the member
+    if (connection := directory.connect()) is None:  # a closing holder keeps its lock until the member is closed
         holder_lock = directory.take_holder_lock()
         if holder_lock is not None:
             holder_lock.close()

@@ -22,12 +22,12 @@ logger = get_logger("tenure.sharing")
 
 
 class Entrance:
-    """Listens from its construction until `close`. For the holder's accepting thread, except for `wake`."""
+    """Listens on `member.sock` until closed. Except for `wake`, only the holder's accept thread may use it."""
 
     def __init__(
         self, directory: SharedDirectory, channel_listener: socket.socket, exporter: Exporter | None, handshake: bytes
     ) -> None:
-        """The last three are the `Greeter`'s."""
+        """Start listening. `channel_listener`, `exporter` and `handshake` are passed to the `Greeter`."""
         self._directory = directory
         self._greeting = (channel_listener.fileno(), exporter, handshake)
         with contextlib.ExitStack() as stack:
@@ -45,28 +45,28 @@ class Entrance:
             return stack.pop_all()
 
     def wait(self, wait_ms: int) -> bool:
-        """Wait for a connection or for `wake`. Returns whether one of them has come."""
+        """Wait for a connection or a call to `wake`. Returns False on timeout."""
         arrivals = select.poll()
         arrivals.register(self._arrivals, select.POLLIN)
         return bool(arrivals.poll(wait_ms))
 
     def accept(self) -> socket.socket:
-        """Return the connection that `wait` has found."""
+        """Accept the pending connection after `wait` has returned True."""
         _, (descriptor,) = receive_descriptors(self._arrivals)
         return private(lambda: socket.socket(fileno=descriptor.detach()))
 
     def mend(self) -> None:
-        """Listen again if the socket has lost its file. A socket can be bound only once, so a new one takes over."""
+        """Recreate the socket if its file was removed. The old socket cannot be bound again."""
         if not self._directory.has_socket():
             former, self._listening = self._listening, self._listen()
             former.close()
             logger.warning("the socket in %s was removed, and has been made again", self._directory.path)
 
     def wake(self) -> None:
-        """End `wait`, for good."""
+        """Make the current and all future calls to `wait` return."""
         hang_up(self._arrivals)
 
     def close(self) -> None:
-        """Stop listening, and remove the socket's file. May be repeated."""
+        """Stop listening and remove the socket file. Idempotent."""
         with self._resources:
             self._listening.close()

@@ -22,32 +22,32 @@ if TYPE_CHECKING:
 
 __all__ = ["TurnedAway", "is_keeper", "pid_of", "shake_hands"]
 
-BUSY_MS = 250  # after which the holder's Python threads count as busy
+BUSY_MS = 250  # without a reply in this time, the holder's Python threads are assumed to be busy
 CREDENTIALS = struct.Struct("iII")  # `struct ucred`: pid, uid, gid
 
 
 class TurnedAway(ConnectionError):
-    """The holder cannot take another process now; the text says why."""
+    """The holder cannot accept another process now. The message says why."""
 
 
 def shake_hands(
     connection: socket.socket, directory: SharedDirectory, guest: Mapping[str, Any], limit_s: float = math.inf
 ) -> tuple[dict[str, Any], list[Descriptor]]:
-    """Return the holder's handshake reply and its descriptors. Raises `ConnectionError` if the holder ends meanwhile.
+    """Perform the handshake, and return the reply and its descriptors. Raises `ConnectionError` if the holder exits.
 
-    If `_host/attached/greeter.pyx` has answered in its place, the holder's welcome still arrives on `connection` later.
+    If `_host/attached/greeter.pyx` answers for a busy holder, the holder's own reply arrives on `connection` later.
     """
     send(connection, ("attach", (), {"protocol": PROTOCOL, **guest}))
     deadline = monotonic_s() + limit_s
-    found = None
-    while found is None:
+    reply = None
+    while reply is None:
         if readable([connection], BUSY_MS):
-            found = receive(connection)
+            reply = receive(connection)
         elif monotonic_s() > deadline:
             raise TimeoutError("the holder does not answer")
         else:
-            found = ask_greeter(connection, directory, deadline)
-    handshake, descriptors = found
+            reply = ask_greeter(connection, directory, deadline)
+    handshake, descriptors = reply
     if isinstance(handshake, TenureError):
         raise TurnedAway(str(handshake)) if isinstance(handshake, Closed) else handshake
     if handshake["protocol"] != PROTOCOL:
@@ -73,15 +73,15 @@ def ask_greeter(
 
 def readable(connections: list[socket.socket], wait_ms: int) -> set[int]:
     arrivals = select.poll()
-    for one in connections:
-        if one.fileno() < 0:
+    for connection in connections:
+        if connection.fileno() < 0:
             raise ConnectionError("the connection was closed by a fork")
-        arrivals.register(one, select.POLLIN)
+        arrivals.register(connection, select.POLLIN)
     return {number for number, _ in arrivals.poll(wait_ms)}
 
 
 def pid_of(connection: socket.socket) -> int:
-    """The process that listens at the other end; 0 if it is outside this PID namespace."""
+    """Return the peer's pid, or 0 if the peer is outside this PID namespace."""
     return int(CREDENTIALS.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size))[0])
 
 

@@ -1,9 +1,9 @@
 """`Holder`: runs the member of a shared store, and serves `member.sock`.
 
 Each connection has a thread and carries one request. After `attach` it stays open for as long as both processes use the
-store, so that each notices the other's end. Writes and fences never pass through here.
+store, so that each notices when the other exits. Writes and fences never pass through here.
 
-A member is never changed in place. `Holder.hand_over` ends it, and an ordinary takeover opens it again.
+A running member is never reconfigured. `Holder.hand_over` closes it, and an ordinary takeover reopens it.
 """
 
 from __future__ import annotations
@@ -43,10 +43,10 @@ __all__ = ["Holder"]
 
 logger = get_logger("tenure.sharing")
 
-WAITING_QUERIES = {"verify_leader", "wait_for_leader"}  # any number of them may be open during an outage
+WAITING_QUERIES = {"verify_leader", "wait_for_leader"}  # these can pile up during an outage
 
 RETRY_S = 0.02
-CHECK_MS = 1000  # between two checks of the socket's file, and of the reasons for a hand-over
+CHECK_MS = 1000  # how often to check the socket file, and whether a hand-over is due
 
 
 def tenant_for(directory: SharedDirectory, arguments: Mapping[str, Any], channel_listener: int) -> Tenant:
@@ -59,15 +59,15 @@ def tenant_for(directory: SharedDirectory, arguments: Mapping[str, Any], channel
 
 
 class Holder:
-    """The member, in the process that has the holder lock on its directory.
+    """Runs a shared member in the process that has its directory's holder lock.
 
     Attributes:
-        tenant: runs the member, or the copy of a store in PostgreSQL.
-        closing: whether it has begun to end. Once this is set, it hands nothing over by itself.
+        tenant: runs the member, or the local copy of a PostgreSQL store.
+        closing: whether shutdown has begun. Once this is set, no hand-over is started.
     """
 
     def __init__(self, directory: SharedDirectory, holder_lock: Descriptor, plan: Plan) -> None:
-        """Open the member, and own `holder_lock`."""
+        """Open the member, taking ownership of `holder_lock`."""
         self.closing = False
         self._directory = directory
         self._holder_lock = holder_lock
@@ -75,12 +75,12 @@ class Holder:
         self._builds = {this_build()}
         self._pid = os.getpid()
         self._here = this_process().here
-        self._changed = threading.Condition()  # guards `closing` and the next four
+        self._changed = threading.Condition()  # guards `closing` and the next four attributes
         self._connections: dict[socket.socket, threading.Thread] = {}
         self._guests: dict[socket.socket, Guest] = {}
-        self._leaving: list[socket.socket] = []  # of processes whose `close` waits for the member's end
-        self._reason = ""  # of the hand-over
-        self._last_words: collections.deque[bytes] = collections.deque()  # of processes that have left
+        self._leaving: list[socket.socket] = []  # connections whose process waits in `close` for the member to stop
+        self._reason = ""  # why the member is being handed over
+        self._last_words: collections.deque[bytes] = collections.deque()  # closing requests of detached processes
         self._ending = threading.Lock()
         self._has_ended = False
         try:
@@ -165,19 +165,19 @@ class Holder:
             self._end_sessions()
 
     def _end_sessions(self) -> None:
-        """Drop the stored answers of processes that have left. What fails here, the leader drops some minutes later."""
+        """Drop the stored answers of detached processes. If this fails, the leader drops them a few minutes later."""
         with contextlib.suppress(IndexError, TenureError):
             while self._last_words:
                 self.tenant.end_session(self._last_words.popleft())
 
     def _crowded(self) -> Closed:
-        """The other process tries again."""
+        """Return the error for running out of descriptors. `Closed` makes the other process retry."""
         return Closed(
             f"process {self._pid}, which holds the member, has too many open files: raise its limit (ulimit -n)"
         )
 
     def _attend(self, connection: socket.socket, guest: Guest) -> None:
-        """Serve an attached process until it leaves. It reports its stores' arguments, and locks to release."""
+        """Serve an attached process until it leaves, tracking its stores' arguments and its locks to release."""
         with self._changed:
             self._send_handshake(connection, guest)
             self._guests[connection] = guest
@@ -222,10 +222,14 @@ class Holder:
                     raise self._crowded() from error
                 handshake["not_exported"] = f"the holder cannot share it: {error}"
         try:
-            send(connection, handshake, [self._channel_listener.fileno(), *(one.fileno() for one in memory)])
+            send(
+                connection,
+                handshake,
+                [self._channel_listener.fileno(), *(descriptor.fileno() for descriptor in memory)],
+            )
         finally:
-            for one in memory:
-                one.close()
+            for descriptor in memory:
+                descriptor.close()
 
     def _answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
         if name == "state_hash":
@@ -250,7 +254,7 @@ class Holder:
                     return
         connection.close()
 
-    # ---------------------------------------------------------------------------------------------------------- the end
+    # --------------------------------------------------------------------------------------------------------- shutdown
 
     def _reconsider(self) -> None:
         with self._changed:
@@ -272,18 +276,18 @@ class Holder:
         return f"the attached processes have other arguments ({names})"
 
     def _next_plan(self) -> Plan | None:
-        """A process that has not returned after a takeover may have the present arguments."""
+        """Return a plan for new arguments, but only once all processes have reattached: one may need the old ones."""
         plan = next_plan(self._running, list(self._guests.values()))
         return plan if plan is not None and have_all_returned(self._holder_lock, self._generation) else None
 
     def _candidates(self) -> list[Guest]:
-        """The processes that could start the next keeper."""
+        """Return the processes that could start the next keeper."""
         return [guest for guest in self._guests.values() if guest.takes_records]
 
     def hand_over(self, reason: str) -> None:
-        """End the member, so that an attached process has it opened again. Returns at once. Any thread.
+        """Close the member in the background, so that an attached process reopens it. Thread-safe.
 
-        The processes stay open and attach to the next holder, as after any takeover. One of them logs `reason`.
+        The stores stay open and attach to the next holder, as after any takeover. One process logs `reason`.
 
         Raises:
             RuntimeError: no thread could be started, and nothing has changed.
@@ -301,7 +305,7 @@ class Holder:
             logger.exception("the member of %s has not stopped", self._directory.path)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """End the member, release the holder lock, and then tell the attached processes, one of which takes over."""
+        """Close the member and release the holder lock, then disconnect the processes so that one takes over."""
         with self._changed:
             self.closing = True
         with self._ending:
@@ -321,7 +325,7 @@ class Holder:
                 self._hang_up()
 
     def _send_farewell(self) -> None:
-        """A process that misses this opens the member as it was, and the next holder reconsiders."""
+        """Send each process the takeover plan. If it is lost, the next holder starts unchanged and plans again."""
         with self._changed:
             plan, first = self._next_plan(), starters(self._candidates(), self._builds)
             for connection, guest in self._guests.items():
@@ -329,7 +333,7 @@ class Holder:
                     farewell = {
                         "plan": plan and plan.plain(),
                         "reason": self._reason,
-                        "yields": bool(first) and not any(guest is one for one in first),
+                        "yields": bool(first) and not any(guest is starter for starter in first),
                     }
                     with contextlib.suppress(OSError):
                         send(connection, farewell, flags=socket.MSG_DONTWAIT)

@@ -1,7 +1,7 @@
-"""The keeper: a process that only holds a member, so that the end of a worker pauses no other process.
+"""The keeper: a process dedicated to holding a member, so that a worker's exit does not pause other processes.
 
-It ends with the last attached process. A keeper that knows its starter's server waits for further workers instead, as
-long as that server runs (rule 19). `keeper_start.py` starts it.
+It exits when the last process detaches. If it was given a server to watch, it waits for new workers instead, but
+only while that server runs (rule 19). `keeper_start.py` starts it.
 """
 
 from __future__ import annotations
@@ -33,12 +33,12 @@ if TYPE_CHECKING:
 
 __all__ = ["SIGNALS", "main"]
 
-# A service manager sends these to all processes of a service. The keeper heeds only SIGTERM.
+# A service manager sends these to all processes of a service. The keeper ignores all but SIGTERM.
 SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2}
-MAX_RECORDS = 1000  # of the log that wait for an attached process to read them
-MAX_RECORD_CHARACTERS = 6000  # so that a record leaves in one piece
-LAST_REQUESTS_S = 5.0  # after SIGTERM; a process that is still attached then has probably not got the signal
-NEXT_WORKER_S = 30.0  # for which it waits after the last process has left
+MAX_RECORDS = 1000  # log records queued for an attached process to read
+MAX_RECORD_CHARACTERS = 6000  # so that a record is sent in a single write
+LAST_REQUESTS_S = 5.0  # the grace period after SIGTERM; a process that stays longer probably did not get the signal
+NEXT_WORKER_S = 30.0  # how long to wait for a new worker after the last process has left
 
 
 class Records(logging.Handler):
@@ -54,17 +54,17 @@ class Records(logging.Handler):
 
 
 def collect_records() -> Records:
-    """Replace what a start-up hook has configured. The workers have run that hook too, and do the logging."""
+    """Queue all log records for the workers, replacing any handlers from a startup hook, which they have run too."""
     records = Records()
     logging.basicConfig(level=logging.INFO, format="%(message)s", handlers=[records], force=True)
-    for name, one in logging.root.manager.loggerDict.items():
-        if name.partition(".")[0] == "tenure" and isinstance(one, logging.Logger):
-            one.handlers, one.propagate, one.disabled = [], True, False
+    for name, logger in logging.root.manager.loggerDict.items():
+        if name.partition(".")[0] == "tenure" and isinstance(logger, logging.Logger):
+            logger.handlers, logger.propagate, logger.disabled = [], True, False
     return records
 
 
 class Keeper(Holder):
-    """A holder that ends when no process needs it, or when another keeper would serve them better."""
+    """A holder that exits when no process needs it, or when a new keeper should replace it."""
 
     def __init__(self, starter: socket.socket, directory: SharedDirectory) -> None:
         plan, (holder_lock, *server) = receive(starter)
@@ -82,7 +82,7 @@ class Keeper(Holder):
         return super()._introduction() | {"is_keeper": True}
 
     def _answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
-        if name == IS_ENDING:  # the asker has seen that no process is attached
+        if name == IS_ENDING:  # the caller has already checked that no process is attached
             return self.closing or not self._may_stay()
         return super()._answer(name, arguments, named)
 
@@ -93,11 +93,11 @@ class Keeper(Holder):
         self._idle_until = math.inf
         if connection is self._starter:
             self._awaits_starter = False
-            if guest.build is not None:  # its files may have been replaced, but it could only start this build again
+            if guest.build is not None:  # even if the builds differ, this starter would only launch ours again
                 self._builds.add(guest.build)
 
     def _forget(self, connection: socket.socket) -> None:
-        """The last process's `close()` returns when its connection ends, so that stays open until all is done."""
+        """Drop a connection. The last one stays open until cleanup is done, since its `close()` waits on it."""
         with contextlib.ExitStack() as afterwards, self._changed:
             if connection is self._starter:
                 self._awaits_starter = False
@@ -107,7 +107,7 @@ class Keeper(Holder):
                 if self._may_stay():
                     self._idle_until = monotonic_s() + NEXT_WORKER_S
                     afterwards.callback(os.close, number)
-                    afterwards.callback(self.tenant.expect_end)  # a container may end with its server (H52)
+                    afterwards.callback(self.tenant.expect_end)  # a container may stop with its server (H52)
                     afterwards.callback(self._end_sessions)
                 else:  # the directory is free once this process has exited
                     self._end()
@@ -130,7 +130,7 @@ class Keeper(Holder):
 
     def _candidates(self) -> list[Guest]:
         candidates = super()._candidates()
-        if self._terminated_at is not None:  # a keeper of the ending service would hold it up again
+        if self._terminated_at is not None:  # a new keeper in the stopping service would delay the stop again
             candidates = [guest for guest in candidates if self._is_of_another_service(guest)] or candidates
         return [guest for guest in candidates if has_files(guest.build)] or candidates
 
@@ -138,7 +138,10 @@ class Keeper(Holder):
         return guest.service not in (None, self._service)
 
     def _has_outlived_a_witness(self) -> bool:
-        """A failed member in a worker would end with that worker, so that a reload opens it again. So does this one."""
+        """Whether the member has failed permanently, and a process attached at the time has left.
+
+        The keeper then exits, so that reloading the workers reopens the member, as it would without a keeper.
+        """
         if not self.tenant.has_failed_for_good():
             return False
         if self._witnesses is None:
@@ -178,9 +181,9 @@ class Keeper(Holder):
             with contextlib.suppress(OSError):
                 with self._changed:
                     ready = self._changed.wait_for(
-                        lambda: [one for one, guest in self._guests.items() if guest.takes_records]
+                        lambda: [connection for connection, guest in self._guests.items() if guest.takes_records]
                     )
-                    copy = ready[0].dup()  # its own thread may close the original meanwhile
+                    copy = ready[0].dup()  # the serving thread may close the original at any time
                 with copy:
                     send(copy, record)
 
@@ -189,7 +192,7 @@ class Keeper(Holder):
         self._reconsider()
 
     def _await_signals(self) -> None:
-        """SIGTERM announces the end of the service, whose workers still need the store for their last requests."""
+        """On SIGTERM, prepare to exit but keep serving: the workers still need the store for their last requests."""
         while True:
             if signal.sigwait(SIGNALS) == signal.SIGTERM:
                 self._terminated_at = self._terminated_at or monotonic_s()
@@ -204,7 +207,7 @@ def has_files(build: Build | None) -> bool:
 
 
 def main() -> NoReturn:
-    """Run the keeper. Its status is always 0: gunicorn as PID 1 reaps it, and stops on some other statuses."""
+    """Run the keeper. Always exits with 0, because gunicorn as PID 1 reaps it and stops on some other statuses."""
     if len(sys.argv) != 2 or not stat.S_ISSOCK(os.fstat(0).st_mode):
         sys.exit("tenure starts the keeper by itself. To run a member as a server, use `tenure serve`.")
     try:

@@ -36,23 +36,26 @@ logger = get_logger("tenure.sharing")
 
 
 def start_keeper(directory: SharedDirectory, holder_lock: Descriptor, plan: Plan, *, outlives: bool) -> socket.socket:
-    """Start a keeper and return a connection to it, which ends if it cannot open the member.
+    """Start a keeper and return a connection to it. The connection closes if the keeper cannot open the member.
 
-    If it `outlives` its processes, this process's parent counts as their server.
+    With `outlives`, the keeper treats this process's parent as the server, and waits for new workers while it runs.
 
     Raises:
         OSError: no keeper can be started.
     """
     python = interpreter()
     ours, private_end = private_pair()
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)  # inherited, so that no signal kills it while it starts
+    # The keeper inherits this mask, which protects its startup.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
     try:
         process = between_forks(spawn, python, directory.path, private_end)
-        if not is_uwsgi_master():  # which reaps its children itself
+        if not is_uwsgi_master():  # uWSGI's master reaps its children itself
             with contextlib.suppress(RuntimeError):  # this interpreter is exiting, so another process reaps it
                 threading.Thread(target=reap, args=(process, directory.path), name="tenure-keeper", daemon=True).start()
         server = pidfd_of_parent() if outlives else None
-        send(ours, plan.plain(), [one.fileno() for one in (holder_lock, server) if one is not None])
+        send(
+            ours, plan.plain(), [descriptor.fileno() for descriptor in (holder_lock, server) if descriptor is not None]
+        )
     except BaseException:
         ours.close()
         private_end.close()
@@ -63,24 +66,24 @@ def start_keeper(directory: SharedDirectory, holder_lock: Descriptor, plan: Plan
 
 
 def reap(process: subprocess.Popen[bytes], path: Path) -> None:
-    """Wait for the keeper's end. Only its parent can learn which signal has ended it."""
+    """Wait for the keeper to exit, and log any signal that killed it, which only its parent can see."""
     if (status := process.wait()) < 0:
-        name = next((one.name for one in signal.Signals if one == -status), f"signal {-status}")
+        name = next((sig.name for sig in signal.Signals if sig == -status), f"signal {-status}")
         logger.warning("the keeper of %s, process %d, was killed by %s", path, process.pid, name)
 
 
 def spawn(python: str, path: Path, private_end: socket.socket) -> subprocess.Popen[bytes]:
-    """Start the keeper's process with this socket as its input, and close the socket.
+    """Start the keeper process with `private_end` as its standard input, and close that socket.
 
-    No fork may come between: `Popen` waits until all copies of a pipe are closed, and a worker would keep its copy.
+    No other thread may fork during this call: `Popen` waits for all copies of a pipe to close, including a worker's.
     """
-    with private_end:  # gevent starts processes by a fork, which would close it
+    with private_end:  # use a copy: gevent's `Popen` forks, which would close the original in the child
         theirs = private_end.dup()
     with theirs:
         return subprocess.Popen(
             [python, "-P", "-m", "tenure.keeper", path],
             stdin=theirs.fileno(),
-            stdout=subprocess.DEVNULL,  # the reader of an inherited pipe would wait for the keeper's end
+            stdout=subprocess.DEVNULL,  # with an inherited pipe, its reader would block until the keeper exits
             stderr=subprocess.DEVNULL,
             env=os.environ | {"PYTHONPATH": search_path(), "PYTHONWARNINGS": "ignore"},
             start_new_session=True,
@@ -92,16 +95,16 @@ def interpreter() -> str:
     if not getattr(sys, "frozen", False):
         if Path(sys.executable or "").name.startswith("python"):
             return sys.executable
-        if "uwsgi" in sys.modules:  # it embeds an installed Python, and gives its own path as the executable
+        if "uwsgi" in sys.modules:  # uWSGI embeds an installed Python, but sets `sys.executable` to itself
             name = f"python{sys.version_info.major}.{sys.version_info.minor}{sys.abiflags}"
             for prefix in (sys.exec_prefix, sys.base_exec_prefix):
-                if os.access(found := Path(prefix, "bin", name), os.X_OK):
-                    return str(found)
+                if os.access(path := Path(prefix, "bin", name), os.X_OK):
+                    return str(path)
     raise OSError(f"{sys.executable!r} is not a Python interpreter")
 
 
 def search_path() -> str:
-    """Return where this process finds modules, so that the keeper runs the same tenure.
+    """Build the keeper's PYTHONPATH from `sys.path`, so that it imports the same tenure.
 
     A server has imported much of the standard library before it adds the project's folder. The keeper has not, so the
     library is placed before any folder that would hide one of its modules, as a project's `queue.py` does.
@@ -113,7 +116,7 @@ def search_path() -> str:
 
 
 def has_standard_name(folder: str) -> bool:
-    """Whether a folder has an entry that is named like a module of the standard library."""
+    """Whether anything in `folder` has the name of a standard library module."""
     try:
         return any(entry.stem in sys.stdlib_module_names for entry in Path(folder).iterdir())
     except OSError:

@@ -1,13 +1,13 @@
 """`Link`: keeps a process attached to the member of a directory, whichever process holds it.
 
-A thread attaches, waits for the holder's end, and attaches again. If it finds no holder, it takes the holder lock: a
-process that opens the store then holds the member itself, unless the keeper comes first (rule 18). One that has lost
-its holder starts the keeper. That happens even if no call is waiting, since the group needs its member. All stores of
-one directory in a process share one link, which reports their arguments to the holder.
+A thread attaches, waits for the holder to exit, and attaches again. If it finds no holder, it takes the holder lock. A
+process that is opening the store then holds the member itself, unless `keeper_first` is set (rule 18). A process that
+has lost its holder starts the keeper, even if no call is waiting, since the group needs its member. A process's stores
+for one directory share one link, which reports their arguments to the holder.
 
-uWSGI's master may have no thread, so it can neither hold the member nor wait for the holder's end. It starts the keeper
-at once, and its callers do the thread's work. gunicorn's main process starts the keeper at once if gevent has patched
-it, since its threads are then greenlets that stop when the application is loaded.
+uWSGI's master must not run threads, so it can neither hold nor watch the member. It starts the keeper right away, and
+callers do the thread's work. gunicorn's main process also starts the keeper right away under gevent, since its threads
+are then greenlets that stop running once the application is loaded.
 """
 
 from __future__ import annotations
@@ -53,27 +53,27 @@ __all__ = ["Link", "links_of_process"]
 
 logger = get_logger("tenure.sharing")
 
-POLL_S = 0.005  # while another process opens or closes the member
-RETRY_S = 0.5  # after the member could not be opened
+POLL_S = 0.005  # the poll interval while another process opens or closes the member
+RETRY_S = 0.5  # the delay after failing to open the member
 TURNED_AWAY_S = 0.1
-LAST_STEPS_S = 0.1  # of a thread whose function has returned
-YIELD_S = 2.0  # for which a process leaves a takeover to better suited ones; they may all be stopped
-HANDSHAKE_S = 120.0  # for which a caller waits for a holder's handshake reply; a keeper loads the data first
+LAST_STEPS_S = 0.1  # the time for a thread to exit after its function has returned
+YIELD_S = 2.0  # how long to leave a takeover to better suited processes, which may all be suspended
+HANDSHAKE_S = 120.0  # the handshake timeout; long, because a keeper loads the data first
 
 
 class Link:
-    """One process's way to a member. Any thread.
+    """Connects one process to a shared member. Thread-safe.
 
     Attributes:
-        attachment: the current one; None between two holders.
-        handshake: that of the latest holder, whose arguments the next one gets; empty before the first.
+        attachment: the current attachment, or None during a takeover.
+        handshake: the latest holder's handshake, whose arguments pass to the next holder. Initially empty.
         last_error: why the last attempt to attach or to open the member has failed.
-        delay: why the holder has not welcomed this process yet; empty if there is no holder.
-        diagnosis: until when the holder's last explanation of a timeout is reused, and its text.
+        delay: why the handshake has not completed yet; empty if there is no holder.
+        diagnosis: the holder's cached explanation of a timeout, as (expiry, text).
         opening: whether this process is opening the member now.
-        here: the mark of the process that the link belongs to.
-        has_no_thread: whether callers must `tend` it.
-        keeper_first: whether this process starts a keeper from the beginning, and one that outlives it.
+        here: `here[0]` is true only in the process that created the link.
+        has_no_thread: whether callers must drive the link with `tend`.
+        keeper_first: whether to start a keeper from the outset, which may outlive this process.
     """
 
     def __init__(
@@ -85,7 +85,7 @@ class Link:
         *,
         keeper_first: bool,
     ) -> None:
-        """`arguments` open the member if there is none, and no `handshake` of an earlier holder."""
+        """Start attaching. `arguments` are used to open the member only if there is no earlier `handshake`."""
         self.directory = directory
         self.here = this_process().here
         self.session = Session()
@@ -106,7 +106,7 @@ class Link:
         self.keeper_first = keeper_first
         self._is_starved = starves_greenlets()
         self._wants_keeper = keeper_first or bool(handshake) or is_uwsgi_master() or self._is_starved
-        self._releases: set[bytes] = set()  # of locks, for the holder to submit if this process dies
+        self._releases: set[bytes] = set()  # lock releases for the holder to submit if this process dies
         self._yields_until: float | None = None
         self._holder: Holder | None = None
         self._connection: socket.socket | None = None
@@ -118,11 +118,11 @@ class Link:
             self._thread.start()
 
     def tend(self) -> None:
-        """Do a step of the thread's work if there is no thread. Start it once this process has become a worker."""
+        """Drive a link that has no thread, or start its thread if this process has become a worker."""
         if not self.has_no_thread or not self.here[0]:
             return
         with self._tending:
-            if self._thread.ident is not None or self.closed:  # another caller was first
+            if self._thread.ident is not None or self.closed:  # another caller has started or closed it
                 return
             if not is_uwsgi_master():
                 self._mark(self.attachment)
@@ -135,17 +135,17 @@ class Link:
                 self._try_to_attach()
 
     def add(self, request: Request) -> None:
-        """Note the arguments of one more store."""
+        """Register the arguments of a newly opened store."""
         self._requests.append(request)
         self._report()
 
     def remove(self, request: Request) -> None:
-        """The reverse of `add`."""
+        """Unregister the arguments of a closed store."""
         self._requests.remove(request)
         self._report()
 
     def release_on_death(self, request: bytes, *, is_wanted: bool) -> None:
-        """Leave a request with this holder and the next ones, or withdraw it."""
+        """Register a lock release with the current and all future holders, or withdraw it."""
         (self._releases.add if is_wanted else self._releases.discard)(request)
         if (attachment := self.attachment) is not None and attachment.releases is not None:
             attachment.releases.send([request], is_wanted=is_wanted)
@@ -161,7 +161,7 @@ class Link:
         return "the kernel or a sandbox refuses pidfd_open" if attachment.releases.lacks_pidfd else None
 
     def _distinct_requests(self) -> list[Request]:
-        """Of equal arguments, the first store's. So a store that is opened for each request causes no message."""
+        """Keep only the first request for each set of arguments, so that reopening a store sends no message."""
         distinct: list[Request] = []
         for request in list(self._requests):
             if all(request[1] != arguments for _, arguments in distinct):
@@ -169,11 +169,11 @@ class Link:
         return distinct
 
     def _report(self) -> None:
-        """A holder of release 3757888 would take any message for the end."""
+        """Send changed arguments to the holder, unless it is release 3757888, which treats any message as a close."""
         with self._reporting:
             attachment, requests = self.attachment, self._distinct_requests()
             if attachment is not None and "generation" in attachment.handshake and requests != self._reported:
-                with contextlib.suppress(OSError):  # it has ended, or has been stopped for long
+                with contextlib.suppress(OSError):  # the holder has exited, or its socket is full
                     send(attachment.connection, requests, flags=socket.MSG_DONTWAIT)
                     self._reported = requests
 
@@ -190,12 +190,12 @@ class Link:
                 self._try_to_attach()
         self._release()
         if not self.here[0]:
-            threading.current_thread()  # lists this greenlet again: `threading` raises when an unlisted thread ends
+            threading.current_thread()  # re-register this greenlet: `threading` raises if an unknown thread exits
 
     def _try_to_attach(self) -> None:
         try:
             attachment = self._find_holder()
-        except Exception as error:  # noqa: BLE001 - the callers that wait report it
+        except Exception as error:  # noqa: BLE001 - waiting callers report it
             self._note(self.directory.unusable(error) if isinstance(error, OSError) else error)
             return
         if attachment is None:
@@ -213,7 +213,7 @@ class Link:
         self.directory.mark_attached(generation)
 
     def _detach(self, attachment: Attachment) -> None:
-        self._release()  # before the channels end, so that accepted writes get their replies
+        self._release()  # before the channels close, so that accepted writes get their replies
         self.attachment = None
         attachment.end()
         self._farewell = attachment.farewell
@@ -225,13 +225,13 @@ class Link:
         if self.handshake and not self.closed and str(last_error) != str(self.last_error):
             logger.error("cannot take over the member of %s: %s", self.directory.path, last_error)
         self.last_error = last_error
-        self._farewell = {}  # if its plan keeps failing, this process's own arguments may still work
+        self._farewell = {}  # drop the holder's plan: this process's own arguments may still work
         until = monotonic_s() + RETRY_S
         while not self.closed and monotonic_s() < until:
             time.sleep(POLL_S)
 
     def _find_holder(self) -> Attachment | None:
-        """Attach to the holder, or see to it that there will be one."""
+        """Attach to the holder. If there is none, try to start a keeper or become the holder."""
         if (connection := self.directory.connect()) is not None:
             return self._attach(connection, pid_of(connection))
         self.delay = ""
@@ -245,13 +245,14 @@ class Link:
             return None
         if self._wants_keeper:
             self._wants_keeper = False
-            with contextlib.closing(holder_lock):  # if the keeper fails, the holder lock is free only once it has gone
+            with contextlib.closing(holder_lock):  # a failing keeper keeps its copy of the lock until it exits
                 if reason := self._farewell.get("reason"):
                     logger.warning("the member of %s is opened again, since %s", self.directory.path, reason)
                 return self._start_keeper(holder_lock)
         self.opening = True
         try:
-            self.directory.mark_attached(None if is_uwsgi_master() else NO_GENERATION)  # the holder must wait for it
+            # The new holder must wait for this process to attach.
+            self.directory.mark_attached(None if is_uwsgi_master() else NO_GENERATION)
             self._holder = Holder(self.directory, holder_lock, self._plan())
         finally:
             self.opening = False
@@ -263,11 +264,11 @@ class Link:
         if not self.handshake:
             return Plan(self._arguments)
         running = Plan.from_plain(self.handshake["arguments"]).arguments  # a keeper of release 3757888 echoes the plan
-        own = merged(running, list(self._requests))  # the former ones may name files of a release that was deleted
+        own = merged(running, list(self._requests))  # the old arguments may refer to a deleted deployment's files
         return Plan(running, own if differences(own, running) else None, refusal=self.handshake.get("refusal"))
 
     def _yields(self) -> bool:
-        """Whether to leave the takeover to attached processes. They know the arguments that this one may lack."""
+        """Whether to leave the takeover to attached processes, which may know arguments that this process lacks."""
         if self.handshake or not self.directory.has_attached():
             return False
         if self._yields_until is None:
@@ -293,7 +294,7 @@ class Link:
         return None
 
     def _attach(self, connection: socket.socket, pid: int | None) -> Attachment | None:
-        """`pid` is the holder's; None for a keeper that this process is starting."""
+        """Perform the handshake. `pid` is the holder's, or None for a keeper that this process is starting."""
         self._connection = connection
         if pid is not None and not self.delay:
             self.delay = f"{f'process {pid}' if pid else 'another process'}, which holds the member, is busy or stopped"
@@ -305,7 +306,7 @@ class Link:
             attachment = Attachment(
                 connection, *shake_hands(connection, self.directory, vars(guest), limit_s), asked_ns
             )
-            # A keeper of release 3757888 hands nothing over. It ends with the last process that counts as attached.
+            # A keeper of release 3757888 never hands over. It exits only when no process counts as attached.
             if pid and "generation" not in attachment.handshake and is_keeper(pid):
                 attachment.release_keeper()
                 self._connection = attachment.connection
@@ -334,11 +335,11 @@ class Link:
             except Timeout:
                 logger.exception("the member of %s has not stopped", self.directory.path)
             self._holder = None
-            if not self.closed:  # an engine's parts refer to each other, and keep its memory while the keeper loads
+            if not self.closed:  # reference cycles would keep the old engine's memory while the keeper loads
                 gc.collect()
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """Detach, and end the member if this process holds it. The last process also waits for the keeper's end."""
+        """Detach, and close the member if this process holds it. The last process also waits for an exiting keeper."""
         self._how_to_close = {"graceful": graceful, "timeout": timeout}
         with self._tending:
             self.closed = True
@@ -349,7 +350,7 @@ class Link:
             hang_up(self._connection, socket.SHUT_WR)
         if self.has_no_thread:
             if self._connection is not None and self.attachment is not None:
-                with contextlib.suppress(OSError):  # it is closed already
+                with contextlib.suppress(OSError):  # already closed
                     self._connection.settimeout(limit_s)
             self._run()
             return
@@ -359,10 +360,10 @@ class Link:
         self._join(None)
 
     def _join(self, limit_s: float | None) -> None:
-        """Wait for the thread's end, also in a signal handler that has interrupted this very wait.
+        """Join the thread, even from a signal handler that has interrupted another join.
 
-        Before Python 3.13, `join` takes a lock that the thread has left, and a handler may run before it is released.
-        The thread is no longer listed by then.
+        Before Python 3.13, `join` briefly takes the finished thread's lock, and a handler may run while it is held. By
+        then `threading` no longer lists the thread.
         """
         self._thread.join(limit_s if self._thread in threading.enumerate() else LAST_STEPS_S)
 
@@ -377,7 +378,7 @@ class Links:
         if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
             from multiprocessing.util import Finalize
 
-            # Its forked children skip `atexit`, or in newer versions forget their parent's handlers.
+            # Forked `multiprocessing` children skip `atexit`, or in newer versions drop their parent's handlers.
             Finalize(None, self._close_unless_busy, exitpriority=-100)
             atexit.register(self.close_all)
 
@@ -390,9 +391,9 @@ class Links:
         *,
         keeper: bool | None,
     ) -> Link:
-        """Return the link of a directory, for one more store.
+        """Get or create the link for `directory`, and register one more store with it.
 
-        `keeper` says whether the member runs in a process of its own from the start. None: only for a server's worker.
+        `keeper` selects whether the member runs in its own process from the start. None means only in server workers.
         """
         ending.watch_sigterm()
         with self.lock:
@@ -408,7 +409,7 @@ class Links:
             return link
 
     def release(self, link: Link, request: Request) -> bool:
-        """Count one store less. Returns whether it was the last one, which must close the link."""
+        """Unregister a store. Returns True if it was the last one, in which case the caller must close the link."""
         with self.lock:
             link.users -= 1
             if link.users > 0:
@@ -422,7 +423,7 @@ class Links:
             self.close_all()
 
     def close_all(self) -> None:
-        """Detach from every member, at the end of the process."""
+        """Detach from every member at process exit."""
         if self._here[0]:
             ending.finish()
             for link in list(self._links.values()):

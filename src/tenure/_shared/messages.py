@@ -1,4 +1,4 @@
-"""Messages on `member.sock`: a size, a pickle, and perhaps descriptors.
+"""Messages on `member.sock`: a size, a pickle, and optional file descriptors.
 
 A pickle may contain only plain data, tenure's errors and the records of `tenure.engine.protocol`, so that reading a
 message runs no code of the sender's choice.
@@ -36,14 +36,14 @@ __all__ = [
     "unframed",
 ]
 
-PROTOCOL = 1  # of these messages and of channels; it changes only if two versions cannot work together
+PROTOCOL = 1  # the version of these messages and of channels; bump it only for incompatible changes
 SIZE_BYTES = 4
-ERROR = -1  # the code of a channel's reply whose answer is a framed error
+ERROR = -1  # the channel reply code for an answer that holds a framed exception
 MAX_DESCRIPTORS = 8
 RECORDS = (Change, Fraction, MemberChange, MemberInfo, Membership, Notice, PeerInfo, State, Status)
-ERRORS = [one for one in vars(errors).values() if isinstance(one, type) and issubclass(one, errors.TenureError)]
+ERRORS = [item for item in vars(errors).values() if isinstance(item, type) and issubclass(item, errors.TenureError)]
 KNOWN: list[Any] = [*RECORDS, *ERRORS, errors._rebuild]
-ALLOWED = {(one.__module__, one.__name__): one for one in KNOWN}
+ALLOWED = {(item.__module__, item.__name__): item for item in KNOWN}
 
 
 class Unpickler(pickle.Unpickler):
@@ -56,7 +56,7 @@ class Unpickler(pickle.Unpickler):
 
 
 def enum_member(kind: object, name: str) -> object:
-    """Early releases of Python 3.11 pickle a member of an enum as `getattr(kind, name)`. Only that use is allowed."""
+    """Stand in for `getattr`, allowing only enum lookups. Early Python 3.11 releases pickle enum members that way."""
     if not isinstance(kind, enum.EnumType) or name not in kind.__members__:
         raise errors.InvalidArgument("builtins.getattr cannot be passed between processes: use a built-in type")
     return kind.__members__[name]
@@ -69,18 +69,18 @@ def send_descriptors(connection: socket.socket, data: bytes, numbers: Sequence[i
 
 
 def framed(message: object) -> bytes:
-    """Return the bytes of a message."""
+    """Encode a message as a length-prefixed pickle."""
     body = pickle.dumps(message, 5)
     return len(body).to_bytes(SIZE_BYTES, "little") + body
 
 
 def unframed(data: bytes) -> Any:
-    """The reverse of `framed`."""
+    """Decode a message encoded by `framed`."""
     return Unpickler(io.BytesIO(data[SIZE_BYTES:])).load()
 
 
 def check_plain(name: str, value: object) -> None:
-    """Refuse an argument that another process could not read."""
+    """Raise `InvalidArgument` if `value` cannot be sent to another process."""
     try:
         Unpickler(io.BytesIO(pickle.dumps(value, 5))).load()
     except (errors.InvalidArgument, pickle.PicklingError, TypeError, AttributeError):
@@ -88,16 +88,16 @@ def check_plain(name: str, value: object) -> None:
 
 
 def send(connection: socket.socket, message: object, numbers: Sequence[int] = (), *, flags: int = 0) -> None:
-    """Send a message, and copies of descriptors. Below 32 KiB it leaves in one piece, so any thread may send."""
+    """Send a message with optional descriptors. Thread-safe below 32 KiB, where it takes a single write."""
     data = framed(message)
     if (sent := send_descriptors(connection, data, numbers, flags)) < len(data):
         connection.sendall(data[sent:], socket.MSG_NOSIGNAL)
 
 
 def receive_descriptors(connection: socket.socket) -> tuple[bytes, list[Descriptor]]:
-    """Wait for a few bytes and the descriptors that come with them."""
+    """Receive up to `SIZE_BYTES` bytes and any attached descriptors."""
     numbers = array.array("i")
-    connection.recv(1, socket.MSG_PEEK)  # waits here, where it does not delay forks
+    connection.recv(1, socket.MSG_PEEK)  # block outside the lock, so that forks are not delayed
     with descriptors.opening.get():
         capacity = socket.CMSG_SPACE(MAX_DESCRIPTORS * numbers.itemsize)
         first, rights, flags, _ = connection.recvmsg(SIZE_BYTES, capacity, socket.MSG_CMSG_CLOEXEC)
@@ -110,7 +110,7 @@ def receive_descriptors(connection: socket.socket) -> tuple[bytes, list[Descript
 
 
 def receive(connection: socket.socket) -> tuple[Any, list[Descriptor]]:
-    """Wait for a message and its descriptors. Raises `OSError` at the end of the connection."""
+    """Receive a message and its descriptors. Raises `OSError` if the connection is closed."""
     size, received = receive_descriptors(connection)
     size += exactly(connection, SIZE_BYTES - len(size))
     return Unpickler(io.BytesIO(exactly(connection, int.from_bytes(size, "little")))).load(), received

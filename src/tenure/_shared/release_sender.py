@@ -21,23 +21,23 @@ RETRY_S = 0.01
 
 
 class ReleaseSender:
-    """For one holder. Any thread; it takes no lock and never waits.
+    """Sends lock release requests to one holder. Thread-safe, lock-free and non-blocking.
 
-    The socket takes only a few hundred unread messages. The background thread sends the others.
+    The socket buffers only a few hundred messages. The background thread sends the rest later.
 
     Attributes:
-        lacks_pidfd: whether this process could get no pidfd of itself, so that the holder would not learn of its death.
+        lacks_pidfd: whether this process failed to open its own pidfd, without which the holder cannot see it die.
     """
 
     def __init__(self, connection: socket.socket) -> None:
         self.lacks_pidfd = False
         self._connection = connection
         self._has_sent_pidfd = False
-        self._unsent: dict[bytes, bool] = {}  # whether each request is wanted
+        self._unsent: dict[bytes, bool] = {}  # request -> True to register it, False to withdraw it
         self._is_retrying = False
 
     def send(self, requests: Iterable[bytes], *, is_wanted: bool) -> None:
-        """Leave requests with the holder, or withdraw them."""
+        """Register release requests with the holder, or withdraw them."""
         self._unsent.update(dict.fromkeys(requests, is_wanted))
         if not self._send_unsent() and not self._is_retrying:
             background().start(self._retry)
@@ -47,13 +47,12 @@ class ReleaseSender:
             while self._unsent:
                 self._is_retrying = True
                 await asyncio.sleep(RETRY_S)
-                self._is_retrying = (
-                    False  # first, so that a caller who fails after the last attempt starts another task
-                )
+                # Clear the flag before sending, so that a caller whose send fails later starts a new task.
+                self._is_retrying = False
                 self._send_unsent()
 
     def _send_unsent(self) -> bool:
-        """Returns False if the socket is full."""
+        """Send the queued requests. Returns False if the socket fills up."""
         with contextlib.suppress(KeyError):  # nothing is left
             while True:
                 request, is_wanted = self._unsent.popitem()
@@ -62,7 +61,7 @@ class ReleaseSender:
                 except BlockingIOError:
                     self._unsent.setdefault(request, is_wanted)
                     return False
-                except OSError:  # the holder has ended, and the next one gets all requests
+                except OSError:  # the holder has exited; all requests are resent to the next one
                     self._unsent.clear()
         return True
 

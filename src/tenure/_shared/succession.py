@@ -1,8 +1,8 @@
-"""Which arguments the next holder of a member gets, and which processes start it. Nothing here waits or keeps state.
+"""Decides which arguments a member's next holder gets, and which processes start it. Stateless and non-blocking.
 
-Each attached process describes itself to the holder: its program, and the arguments of its open stores. From these the
-holder decides whether to hand the member over, and what to tell the processes when it ends. All of it travels as plain
-data, since the processes may run different releases.
+Each attached process reports its build and its open stores' arguments to the holder. From these, the holder decides
+whether to hand the member over, and what to tell the processes when it closes. Everything is sent as plain data, since
+the processes may run different releases.
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ if TYPE_CHECKING:
 __all__ = ["Build", "Guest", "Plan", "Request", "merged", "next_plan", "starters", "this_build", "this_service"]
 
 Request: TypeAlias = "tuple[int, dict[str, Any]]"  # when a store was opened, in Unix nanoseconds, and its arguments
-Build: TypeAlias = "tuple[str, str, int]"  # the version, one of its files, and the user who runs it
+Build: TypeAlias = "tuple[str, str, int]"  # (tenure version, path of this file, user id)
 
-THIS_FILE = os.path.realpath(__file__)  # now, since a deployment may point a link to the next release
-PLAN = "plan"  # among the arguments, where a keeper of an earlier release skips it
+THIS_FILE = os.path.realpath(__file__)  # resolved at import, since a deployment may repoint a symlink later
+PLAN = "plan"  # sent as an extra argument, which keepers of earlier releases ignore
 
 
 def this_build() -> Build:
-    """What a keeper would run that this process starts."""
+    """Identify the tenure installation that a keeper started by this process would run."""
     return __version__, THIS_FILE, os.geteuid()
 
 
 def this_service() -> str:
-    """Identifies the processes that systemd or a container's runtime stops together with this one."""
+    """Identify this process's cgroup, which systemd or a container runtime stops as a unit."""
     with contextlib.suppress(OSError):
         return f"{Path('/proc/self/ns/cgroup').readlink()} {Path('/proc/self/cgroup').read_text(errors='replace')}"
     return ""
@@ -42,10 +42,10 @@ def this_service() -> str:
 
 @dataclasses.dataclass
 class Guest:
-    """An attached process, as the holder knows it. One of release 3757888 tells only whether it takes records.
+    """The holder's record of an attached process. Release 3757888 sends only `takes_records`.
 
     Attributes:
-        takes_records: whether it has a thread that logs the keeper's records and notices the holder's end.
+        takes_records: whether it has a thread that logs the keeper's records and detects the holder's exit.
         last_word: the request that ends its session.
     """
 
@@ -66,10 +66,10 @@ class Plan:
     """How to open the member.
 
     Attributes:
-        arguments: the ones to try first.
-        fallback: the ones to use if those fail.
-        newest_ns: the time of the newest request that `arguments` stem from.
-        refusal: of the arguments that have failed last: they themselves, their `newest_ns`, and the error.
+        arguments: the arguments to try first.
+        fallback: the arguments to use if those fail.
+        newest_ns: the time of the newest request that contributed to `arguments`.
+        refusal: the last failed attempt, as (arguments, `newest_ns`, error message).
     """
 
     arguments: Mapping[str, Any]
@@ -78,27 +78,27 @@ class Plan:
     refusal: tuple[Mapping[str, Any], int, str] | None = None
 
     def plain(self) -> dict[str, Any]:
-        """Return it as a message."""
+        """Convert the plan to plain data for sending."""
         return {**self.arguments, PLAN: {name: value for name, value in vars(self).items() if name != "arguments"}}
 
     @classmethod
     def from_plain(cls, message: Mapping[str, Any]) -> Self:
-        """The reverse of `plain`."""
+        """Rebuild a plan from the result of `plain`."""
         arguments = {name: value for name, value in message.items() if name != PLAN}
         return cls(arguments, **fields_of(cls, message.get(PLAN, {})))
 
 
 def merged(running: Mapping[str, Any], requests: Iterable[Request]) -> dict[str, Any]:
-    """Each argument as the newest request has it that does not leave it out."""
+    """Merge the requests into the running arguments. The newest value of each argument wins."""
     arguments = dict(running)
     for _, given in sorted(requests, key=lambda request: request[0]):
-        if not IDENTITY & differences(given, running).keys():  # else its `open` is about to raise
+        if not IDENTITY & differences(given, running).keys():  # otherwise that store's `open` is about to raise
             arguments |= given
     return arguments
 
 
 def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
-    """Return the plan to change the member's arguments, if no process with the present ones is left."""
+    """Return a plan to change the member's arguments, or None if they match or a process needs the current ones."""
     if any(guest.requests is None for guest in guests):
         return None
     requests = [request for guest in guests for request in guest.requests or ()]
@@ -111,7 +111,7 @@ def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
             differing.append(opened_ns)
         elif changing & given.keys() or given.keys() >= running.arguments.keys():
             return None
-    if running.refusal is not None:  # only the next generation of processes tries them again
+    if running.refusal is not None:  # retry failed arguments only for a new generation of processes
         refused, newest_ns, _ = running.refusal
         if not differences(wanted, refused) and min(differing) <= newest_ns:
             return None
@@ -119,7 +119,7 @@ def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
 
 
 def starters(candidates: Sequence[Guest], builds: set[Build]) -> list[Guest]:
-    """Those that should start the next keeper: the newest build's processes, once none runs one of `builds`."""
+    """Choose who should start the next keeper: the newest build's processes, or all if any still runs `builds`."""
     if not candidates or any(guest.build is None or guest.build in builds for guest in candidates):
         return list(candidates)
     newest = max(candidates, key=lambda guest: guest.opened_ns)

@@ -1,4 +1,4 @@
-"""`Tenant`: what a holder runs for the attached processes. `MemberTenant` is a member of a group."""
+"""The `Tenant` protocol for what a holder runs, and its implementation for a Raft member."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 __all__ = ["ENGINE_CHANGES", "ENGINE_QUERIES", "ENGINE_VALUES", "LAST_WORD_S", "MemberTenant", "Tenant", "exporter_of"]
 
-# What attached processes may use of the engine.
+# The engine's attributes and methods that attached processes may use.
 ENGINE_VALUES = {"applied_index", "cluster", "directory", "leader", "member_id", "port", "redis_address", "state"}
 ENGINE_QUERIES = {
     "_replace_snapshot",
@@ -53,15 +53,15 @@ ENGINE_CHANGES = {
 
 RELEASE_S = 0.5  # a dying holder may lose the holder lock a moment before its lock on the data
 RETRY_S = 0.02
-LAST_WORD_S = 0.25  # the longest that the end of a holder waits for the group
+LAST_WORD_S = 0.25  # how long a closing holder waits for the group to end a session
 
 
 class Tenant(Protocol):
-    """It serves the channels that come through the holder's listener, from its construction until `close`. Any thread.
+    """The store that a holder runs. It serves the channels from the holder's listener until closed. Thread-safe.
 
     Attributes:
-        exporter: shares its store's memory, if that is possible.
-        not_exported: why it is not.
+        exporter: shares the store's memory, or None if that is not possible.
+        not_exported: the reason to report if the memory is not shared.
     """
 
     machine: KeyValueMachine
@@ -69,31 +69,31 @@ class Tenant(Protocol):
     not_exported: str
 
     def introduction(self) -> dict[str, Any]:
-        """Return its part of the handshake."""
+        """Return the tenant's fields for the handshake reply."""
 
     def answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
-        """Answer a call of an attached process. `NotImplemented`: it knows no such call."""
+        """Handle a call from an attached process. Returns `NotImplemented` for an unknown call."""
 
     def note_arguments(self, arguments: Sequence[Mapping[str, Any]]) -> None:
-        """Take note of the arguments of all stores that are open, the newest first."""
+        """Receive the arguments of all open stores, newest first."""
 
     def end_session(self, last_word: bytes) -> None:
-        """Send the last request of a process that has left."""
+        """Submit the closing request of a process that has detached."""
 
     def failure(self) -> str | None:
-        """Return the cause, if it has failed and should be opened again now."""
+        """Return the cause if the tenant has failed and should be reopened now, otherwise None."""
 
     def has_failed_for_good(self) -> bool:
-        """Whether it has failed, and `failure` will never ask to open it again."""
+        """Whether the tenant has failed permanently, so that `failure` will never ask to reopen it."""
 
     def expect_end(self) -> None:
-        """Its service is being stopped, or may be. It goes on serving, but no other machine should wait for it."""
+        """Prepare for a possible stop: keep serving, but make sure that no other machine would have to wait."""
 
     def close_endpoints(self) -> None:
-        """Free its ports for a successor."""
+        """Free the tenant's ports for a successor."""
 
     def close(self, *, graceful: bool, timeout: float | None = None) -> None:
-        """It may be repeated."""
+        """Stop the tenant. Idempotent."""
 
 
 def exporter_of(machine: KeyValueMachine) -> tuple[Exporter | None, str]:
@@ -105,7 +105,7 @@ def exporter_of(machine: KeyValueMachine) -> tuple[Exporter | None, str]:
 
 
 class MemberTenant:
-    """See `Tenant`."""
+    """A `Tenant` that runs a Raft member."""
 
     def __init__(self, directory: Path, arguments: Mapping[str, Any], channel_listener: int) -> None:
         given = MemberArguments.from_plain(arguments)
@@ -169,7 +169,7 @@ class MemberTenant:
         return dataclasses.replace(result, counters=dict(result.counters)) if isinstance(result, Status) else result
 
     def _member_report(self) -> dict[str, Any]:
-        """For the collectors of attached processes."""
+        """Return the member's status for the metrics collectors in attached processes."""
         with delaying_forks():
             from tenure.admin.embedded import report_of
             from tenure.coordinator.coordinator import Coordinator
@@ -178,7 +178,7 @@ class MemberTenant:
         return self._report.status()
 
     def note_arguments(self, arguments: Sequence[Mapping[str, Any]]) -> None:
-        """A member takes other arguments only when it is opened again."""
+        """Do nothing, since a member's arguments change only when it is reopened."""
 
     def end_session(self, last_word: bytes) -> None:
         """See `Tenant`."""
@@ -186,7 +186,7 @@ class MemberTenant:
             self.engine.propose(last_word, timeout=LAST_WORD_S)
 
     def release(self, request: bytes) -> None:
-        """Give back a lock of a process that has died. An election delays this."""
+        """Release a dead process's lock. Blocks during an election."""
         self.engine.propose(request, repeatable=True)
 
     def failure(self) -> str | None:
@@ -199,9 +199,9 @@ class MemberTenant:
         return self.engine.state is State.FAILED and passing_failure(self.engine) is None
 
     def expect_end(self) -> None:
-        """Hand leadership over, and give the grant back."""
+        """Transfer leadership and release the read grant."""
         limit_s = min(self.engine.config.election_timeout_s, self.engine.config.shutdown_timeout_s)
-        with contextlib.suppress(TenureError):  # it does not lead, or no other member can
+        with contextlib.suppress(TenureError):  # not the leader, or no other member can take over
             if len(self.engine.configuration().voters) > 1:
                 self.engine.transfer_leadership(timeout=limit_s)
         with contextlib.suppress(TenureError):

@@ -1,4 +1,4 @@
-"""`MemberArguments`: the arguments of `tenure.open`, as processes that share a member pass them on and compare them."""
+"""The arguments of `tenure.open`, in a form that processes sharing a member can exchange and compare."""
 
 from __future__ import annotations
 
@@ -16,12 +16,15 @@ if TYPE_CHECKING:
 
 __all__ = ["IDENTITY", "MemberArguments", "differences", "fields_of"]
 
-IDENTITY = {"cluster", "member_id"}  # a directory keeps these for good
+IDENTITY = {"cluster", "member_id"}  # these never change for a data directory
 
 
 @dataclasses.dataclass(frozen=True, repr=False)
 class MemberArguments:
-    """See `tenure.open`; only settings files and variables give the last three. None: the argument was left out."""
+    """The arguments of `tenure.open`; omitted ones are None.
+
+    The last three can only be set in a settings file or an environment variable.
+    """
 
     cluster: str | uuid.UUID | None = None
     member_id: int | None = None
@@ -46,7 +49,7 @@ class MemberArguments:
 
     @classmethod
     def from_plain(cls, given: Mapping[str, Any]) -> Self:
-        """The reverse of `plain`. It skips what only another version of tenure knows."""
+        """Rebuild the arguments from the result of `plain`, ignoring any that this version does not know."""
         known = fields_of(cls, given)
         if "config" in known:
             known["config"] = Config(**fields_of(Config, known["config"]))
@@ -54,7 +57,7 @@ class MemberArguments:
 
 
 def differences(given: Mapping[str, Any], running: Mapping[str, Any]) -> dict[str, str]:
-    """Describe each plain argument in `given` that differs from those of a member, by its name."""
+    """Map the name of each argument that differs from the running member's to a description of the difference."""
     running = {"cluster": UNNAMED, "member_id": 1, "config": DEFAULT_SETTINGS, **running}
     return {name: found for name, value in given.items() if (found := difference(name, value, running.get(name)))}
 
@@ -62,13 +65,13 @@ def differences(given: Mapping[str, Any], running: Mapping[str, Any]) -> dict[st
 def plain_value(value: object) -> object:
     if isinstance(value, Config):
         settings = dataclasses.asdict(value)
-        # Links stay unresolved, since a renewal of certificates replaces them.
+        # Do not resolve symlinks: renewing a certificate replaces them.
         value = settings | {name: os.path.abspath(settings[name]) for name in CREDENTIAL_FILES if settings[name]}  # noqa: PTH100
     if isinstance(value, Mapping):
-        return {plain_value(name): plain_value(one) for name, one in value.items()}
+        return {plain_value(name): plain_value(item) for name, item in value.items()}
     if isinstance(value, tuple):
         return list(value)
-    if isinstance(value, str):  # other processes do not know a subclass, such as an enum
+    if isinstance(value, str):  # other processes may not have the subclass, such as an enum
         return str.__str__(value)
     if isinstance(value, float):
         return float(value)
@@ -79,7 +82,7 @@ DEFAULT_SETTINGS = plain_value(Config())
 
 
 def fields_of(kind: Any, given: Mapping[str, Any]) -> dict[str, Any]:
-    """The items of `given` that are fields of a dataclass."""
+    """Return the items of `given` that are fields of the dataclass `kind`."""
     return {field.name: given[field.name] for field in dataclasses.fields(kind) if field.name in given}
 
 
@@ -88,10 +91,10 @@ def difference(name: str, here: Any, there: Any) -> str | None:
     if here == there or (name == "cluster" and cluster_uuid(here) == cluster_uuid(there)):
         return None
     if name == "config":
-        differing = [one for one in here if one in there and here[one] != there[one]]
+        differing = [key for key in here if key in there and here[key] != there[key]]
         if "secret" in differing:
             return "secret differs from the one"
-        return next((f"{one} is {here[one]!r} here, but {there[one]!r}" for one in differing), None)
+        return next((f"{key} is {here[key]!r} here, but {there[key]!r}" for key in differing), None)
     if name.endswith(("_password", "_token")):
         return "differs from the one"
     return f"is {here!r} here, but {there!r}"

@@ -1,4 +1,4 @@
-"""`Probe`: asks the members in a member's arguments whether they have founded their group.
+"""Asks the configured peers whether they have already founded their group.
 
 The member itself must not ask: the leader would replace a voter that appears without its data. So a temporary host
 dials them under an id that no group has. They refuse it, and each refusal says whether its sender has a group.
@@ -35,10 +35,10 @@ POLL_S = 0.05
 
 
 class Probe(contextlib.ExitStack):
-    """It keeps dialling until it is closed."""
+    """A temporary host that keeps dialling the peers until it is closed."""
 
     def __init__(self, given: MemberArguments, spare: str) -> None:
-        """Its files go to the directory `spare` if no other is writable, as in a read-only container."""
+        """Start probing. Files go to `spare` if no temporary directory is writable, as in a read-only container."""
         super().__init__()
         members = dict(given.members or {})
         self._others = members.keys() - {given.member_id or 1}
@@ -58,14 +58,14 @@ class Probe(contextlib.ExitStack):
 
     def sees_group(self) -> bool:
         """Whether a member has just answered that it belongs to a founded group."""
-        return any(one.code == "outside" for one in self._stranger.status().notices)
+        return any(notice.code == "outside" for notice in self._stranger.status().notices)
 
     def await_answers(self) -> bool:
-        """Wait briefly for the answers of all other members. Returns whether one of them has a group."""
+        """Wait briefly for all peers to answer. Returns whether any of them belongs to a group."""
         deadline = monotonic_s() + ANSWERS_S
         while not self.sees_group() and monotonic_s() < deadline:
-            refusals = [one for one in self._stranger.status().notices if one.code == "refused"]
-            if self._others <= {id for one in refusals for id in one.members}:
+            refusals = [notice for notice in self._stranger.status().notices if notice.code == "refused"]
+            if self._others <= {id for notice in refusals for id in notice.members}:
                 break
             time.sleep(POLL_S)
         return self.sees_group()
@@ -80,5 +80,5 @@ def temporary_directory(spare: str) -> tempfile.TemporaryDirectory[str]:
 
 
 def is_of_a_member(record: logging.LogRecord) -> bool:
-    """The stranger's records would advise the operator to add it to the group."""
+    """Filter out the probe's log records, which would advise the operator to add it to the group."""
     return str(STRANGER) not in record.getMessage()

@@ -1,4 +1,4 @@
-"""`ShareEngine`: the engine of a member whose cluster is one group of a larger store. Only `tenure serve` makes one."""
+"""The engine for a cluster that is one group of a larger store. Only `tenure serve` creates it."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ __all__ = ["ShareEngine"]
 
 
 class ShareEngine(NativeEngine):
-    """Its directory records the share, and its Redis clients are redirected for the keys of other groups."""
+    """An engine that records its share on disk, and redirects Redis clients for other groups' keys."""
 
     def __init__(self, machine: KeyValueMachine, share: Share, first_map: bytes, **arguments: Any) -> None:
-        """`first_map` encodes where the groups are. `arguments` go to `NativeEngine`, and must include `redis`."""
+        """`first_map` is the initial value for `set_map`. `arguments` go to `NativeEngine` and must include `redis`."""
         self._share, self._first_map = share, first_map
         super().__init__(machine, **arguments)
 
     def identity(self) -> int:
-        """Return the random id of this member's cluster; 0 until the member has an entry of it. Any thread."""
+        """Return the cluster's random id, or 0 until this member has received a log entry. Thread-safe."""
         assert self._redis.front is not None
         return self._redis.front.identity
 
     def set_map(self, encoded: bytes) -> None:
-        """Tell Redis clients where the groups are, by the result of `cluster_replies.encoded_map`. Any thread."""
+        """Publish the groups' addresses, from `cluster_replies.encoded_map`, to Redis clients. Thread-safe."""
         assert self._redis.front is not None
         self._redis.front.set_map(encoded)

@@ -14,7 +14,7 @@ import enum
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
-from tenure.machine import Command, StateMachine  # first defined here, and still imported from here
+from tenure.machine import Command, StateMachine  # re-exported for backward compatibility
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -57,7 +57,7 @@ class ProposalResult:
     Attributes:
         index: the command's position in the log.
         term: the Raft term of its entry.
-        value: the state machine's answer.
+        value: the result that the state machine returned.
     """
 
     index: int
@@ -65,7 +65,7 @@ class ProposalResult:
     value: bytes | None
 
     def __init__(self, index: int, term: int, value: bytes | None) -> None:
-        # Every write makes one. The generated constructor would search for each slot, and take twice as long.
+        # This runs for every write. The generated constructor looks up each slot, and takes twice as long.
         _set_index(self, index)
         _set_term(self, term)
         _set_value(self, value)
@@ -76,15 +76,15 @@ _set_index, _set_term, _set_value = (vars(ProposalResult)[name].__set__ for name
 
 @dataclass(frozen=True, slots=True)
 class MemberInfo:
-    """One member of a group, as the member that was asked sees it.
+    """One member of a group, as seen by the queried member.
 
     Attributes:
-        id: above 0, and never used for another member of the same group.
-        address: where other members reach it, "host:port"; None where that is not known.
-        voter: it counts towards majorities and may lead.
-        learner: it follows, and has no vote.
-        outgoing: it still votes, in the half of a joint configuration that is being left.
-        leader: the member that was asked believes that it leads. This is only a hint.
+        id: a positive integer that is never reused within the group.
+        address: the "host:port" at which other members reach it, or None if unknown.
+        voter: whether it counts towards majorities and can become the leader.
+        learner: whether it replicates the log without voting.
+        outgoing: whether it votes in the outgoing half of a joint configuration.
+        leader: whether the queried member considers it the leader. This is only a hint.
     """
 
     id: int
@@ -119,12 +119,12 @@ class Membership:
 
     @property
     def joint(self) -> bool:
-        """Whether two majorities have to agree, until the outgoing half is left."""
+        """Whether this is a joint configuration, which needs majorities of both the old and the new voters."""
         return bool(self.outgoing)
 
     def member(self, id: int) -> MemberInfo | None:
         """Return the member with this `id`, or None if the group has none."""
-        return next((one for one in self.members if one.id == id), None)
+        return next((member for member in self.members if member.id == id), None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,11 +133,11 @@ class PeerInfo:
 
     Attributes:
         id: the peer's id.
-        address: where it was reached, or the first address to try, "host:port".
+        address: the "host:port" at which the peer was reached, or the first address to try.
         connected: whether messages can be sent to it.
         for_s: seconds since `connected` last changed.
         trouble: why it cannot be reached: "name_unknown", "name_servers_silent", "refused", "timed_out", "unreachable",
-            "turned_away" (by a handshake) or "broken"; None while it can be, or nothing has failed yet.
+            "turned_away" (handshake rejected) or "broken". None if it is reachable, or nothing has failed yet.
     """
 
     id: int
@@ -155,7 +155,7 @@ class Change(enum.StrEnum):
     PROMOTE = "promote"
     DEMOTE = "demote"
     REMOVE = "remove"
-    REPLACE = "replace"  # a voter that lost its disk rejoins as a new member; cannot be combined
+    REPLACE = "replace"  # a voter that lost its disk rejoins as a new member; must be the only change
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,7 +165,7 @@ class MemberChange:
     Attributes:
         change: the kind of change.
         id: the id of the member concerned.
-        address: for a member that is added: where the others reach it, as "host:port".
+        address: the "host:port" of the member being added, or None for other changes.
     """
 
     change: Change
@@ -178,9 +178,9 @@ class Notice:
     """A problem that an operator should know about, with its cause and remedy.
 
     Attributes:
-        code: its kind, for programs; never changes.
+        code: a stable, machine-readable name for the problem.
         members: the ids of the members concerned.
-        message: the explanation, for people.
+        message: a human-readable explanation.
     """
 
     code: str
@@ -197,12 +197,12 @@ class Status:
         state: its role, or whether it has failed.
         term: its current Raft term.
         leader: the id of the presumed leader; None if none is known.
-        leader_address: where members reach that leader, if known.
+        leader_address: the leader's peer address, if known.
         commit_index: the last log entry that it knows to be committed.
         applied_index: the last log entry that it has applied.
         first_index: the first entry that its log still has.
         last_index: the last entry of its log.
-        lease_remaining_ns: how long its lease still lasts; 0 without one.
+        lease_remaining_ns: the time left on its lease, or 0 if it has none.
         failure: why it is in state `failed`; otherwise None.
         counters: the engine's other metrics, by name.
         notices: its current problems.
@@ -227,7 +227,7 @@ class Status:
 
 @runtime_checkable
 class Engine(Protocol):
-    """One member of a replicated group. Any thread may call anything."""
+    """One member of a replicated group. All methods are thread-safe."""
 
     @property
     def member_id(self) -> int:
@@ -251,21 +251,21 @@ class Engine(Protocol):
 
         Args:
             data: the command, at least one byte.
-            timeout: seconds to wait; None: the engine's default.
+            timeout: seconds to wait, or None for the engine's default.
 
         Raises:
-            NotLeader: it was not forwarded, and only the leader takes commands; the error names it.
-            OutcomeUnknown: submitted, but no outcome was learnt.
+            NotLeader: this member is not the leader and did not forward the command. The error names the leader.
+            OutcomeUnknown: the command was submitted, and may or may not take effect.
             CommandFailed: the state machine raised an exception for the command; no member applies it.
-            Refused: the command never takes effect. The state machine may refuse one, too.
+            Refused: the engine or the state machine rejected the command. It will never take effect.
         """
         ...
 
     def linearizable_read(self, *, timeout: float | None = None) -> int:
-        """Confirm with a quorum; what is read locally afterwards is linearizable. Returns the applied index.
+        """Confirm with a quorum that local reads after this call are linearizable. Returns the applied index.
 
         Args:
-            timeout: seconds to wait; None: the engine's default.
+            timeout: seconds to wait, or None for the engine's default.
 
         Raises:
             Timeout: no quorum confirmed in time.
@@ -273,13 +273,13 @@ class Engine(Protocol):
         ...
 
     def verify_leader(self, *, timeout: float | None = None) -> None:
-        """Confirm with a quorum that this member led at some instant during the call.
+        """Confirm with a quorum that this member was the leader at some point during the call.
 
         Args:
-            timeout: seconds to wait; None: the engine's default.
+            timeout: seconds to wait, or None for the engine's default.
 
         Raises:
-            NotLeader: it did not; the error names the leader, if known.
+            NotLeader: this member is not the leader. The error names the leader, if known.
             Timeout: no quorum answered in time.
         """
         ...
@@ -288,13 +288,13 @@ class Engine(Protocol):
         """Transfer leadership to `target`, or to the most suitable member. Returns the new leader's id.
 
         Args:
-            target: the id of another voter; None: the most suitable one.
-            timeout: seconds to wait; None: the engine's default.
+            target: the id of another voter, or None to pick the most suitable one.
+            timeout: seconds to wait, or None for the engine's default.
 
         Raises:
-            NotLeader: this member does not lead.
-            InvalidArgument: the target cannot lead.
-            ProposalRefused: the target did not take over, or a hand-over was already on its way.
+            NotLeader: this member is not the leader.
+            InvalidArgument: the target cannot become the leader.
+            ProposalRefused: the target did not take over, or another transfer was in progress.
             Timeout: no member has taken over in time, as far as this member knows.
         """
         ...
@@ -311,17 +311,17 @@ class Engine(Protocol):
         """Stop the member. May be called repeatedly and from several threads; all wait for the same shutdown.
 
         Args:
-            graceful: whether a leader hands leadership over, and accepted calls may finish.
-            timeout: seconds until the stop is forced; None: the engine's default.
+            graceful: whether to transfer leadership and let accepted calls finish first.
+            timeout: seconds until the stop is forced, or None for the engine's default.
         """
         ...
 
 
 def healthy(engine: Engine) -> bool:
-    """Whether a member takes part in its group, knows a leader, has caught up since its start, and is not stuck.
+    """Whether a member is running, knows a leader, has caught up since it started, and is not stuck.
 
-    It has caught up once one linearizable read has succeeded there. It is stuck if its state machine hangs, or after
-    ten seconds without a working link to the leader, without a leader's message, or with a write to its log pending.
+    A member has caught up once a linearizable read has succeeded on it. It is stuck if its state machine hangs, or if
+    it has waited ten seconds for a working link to the leader, a message from a leader, or a log write.
     """
     takes_part = engine.state not in (State.FAILED, State.CLOSED) and engine.leader is not None
     return takes_part and not getattr(engine, "_is_catching_up", False) and not getattr(engine, "_is_stuck", False)
@@ -329,15 +329,15 @@ def healthy(engine: Engine) -> bool:
 
 @runtime_checkable
 class Members(Protocol):
-    """An engine whose group can change while it runs. Only the leader changes anything.
+    """An engine whose membership can change at run time. Changes must be made on the leader.
 
     Each change returns the resulting membership once this member has applied it. Only one change may be in progress at
     a time. Besides the errors that each method lists, all of them can raise:
 
-    - NotLeader: only the leader takes changes; the error names it.
+    - NotLeader: this member is not the leader. The error names the leader.
     - ChangeInProgress: an earlier change is not applied yet; nothing was submitted, and a retry may succeed.
     - WouldLoseQuorum: no voters, or too few reachable ones, would be left; nothing was submitted.
-    - OutcomeUnknown: submitted, but its outcome was not learnt. `configuration` shows it eventually. Repeating a change
+    - OutcomeUnknown: the change may or may not take effect; `configuration` eventually shows which. Repeating a change
       that took effect raises an error and changes nothing.
     - InvalidArgument: an id or an address is invalid.
     """
@@ -350,17 +350,17 @@ class Members(Protocol):
         """Add a non-voting member. It may be started before or after the call.
 
         Args:
-            id: the new member's id, above 0 and never used in this group.
+            id: the new member's id, a positive integer that this group has never used.
             address: where the other members reach it, as "host:port".
-            timeout: seconds to wait; None: the engine's default.
+            timeout: seconds to wait, or None for the engine's default.
 
         Returns:
             The new membership, once this member has applied it.
 
         Raises:
             AlreadyMember: the id belongs to the group, or once did.
-            NotLeader: this member does not lead.
-            TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
+            NotLeader: this member is not the leader.
+            TenureError: an error common to all changes, such as `ChangeInProgress`, `WouldLoseQuorum` or
                 `OutcomeUnknown`; see `tenure.engine.Members`.
         """
         ...
@@ -369,39 +369,39 @@ class Members(Protocol):
         """Add a member as a learner, and promote it as soon as it has caught up.
 
         Args:
-            id: the new member's id, above 0 and never used in this group.
+            id: the new member's id, a positive integer that this group has never used.
             address: where the other members reach it, as "host:port".
-            timeout: seconds to wait; None: the engine's default.
+            timeout: seconds to wait, or None for the engine's default.
 
         Returns:
             The new membership, once this member has applied it.
 
         Raises:
             AlreadyMember: the id belongs to the group, or once did.
-            LearnerBehind: it is a learner, but has not caught up in time; a retry continues from there. If it
-                cannot be reached, the message names its address and the reason.
-            NotLeader: this member does not lead.
-            TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
+            LearnerBehind: the member was added as a learner, but did not catch up in time. Retry to continue. If it is
+                unreachable, the message gives its address and the reason.
+            NotLeader: this member is not the leader.
+            TenureError: an error common to all changes, such as `ChangeInProgress`, `WouldLoseQuorum` or
                 `OutcomeUnknown`; see `tenure.engine.Members`.
         """
         ...
 
     def promote(self, id: int, *, timeout: float | None = None) -> Membership:
-        """Give a learner a vote.
+        """Promote a learner to a voter.
 
         Args:
             id: the member's id.
-            timeout: seconds to wait; None: the engine's default.
+            timeout: seconds to wait, or None for the engine's default.
 
         Returns:
             The new membership, once this member has applied it.
 
         Raises:
-            UnknownMember: it does not belong to the group.
-            NotALearner: it votes already.
-            LearnerBehind: it has not caught up within an election timeout; a retry may succeed.
-            NotLeader: this member does not lead.
-            TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
+            UnknownMember: the group has no such member.
+            NotALearner: the member is already a voter.
+            LearnerBehind: the learner did not catch up within an election timeout; a retry may succeed.
+            NotLeader: this member is not the leader.
+            TenureError: an error common to all changes, such as `ChangeInProgress`, `WouldLoseQuorum` or
                 `OutcomeUnknown`; see `tenure.engine.Members`.
         """
         ...
@@ -414,15 +414,15 @@ class Members(Protocol):
 
         Args:
             id: the voter's old id.
-            timeout: seconds to wait; None: the engine's default.
+            timeout: seconds to wait, or None for the engine's default.
 
         Returns:
             The membership with the new member.
 
         Raises:
-            UnknownMember: it does not belong to the group.
-            InvalidArgument: it has not lost its disk, as far as the leader knows.
-            Timeout: it has not caught up yet; the replacement continues.
+            UnknownMember: the group has no such member.
+            InvalidArgument: the voter has not reported a lost disk to the leader.
+            Timeout: the new member has not caught up yet; the replacement continues.
         """
         ...
 
@@ -431,16 +431,16 @@ class Members(Protocol):
 
         Args:
             id: the member's id.
-            timeout: seconds to wait; None: the engine's default.
+            timeout: seconds to wait, or None for the engine's default.
 
         Returns:
             The new membership, once this member has applied it.
 
         Raises:
-            UnknownMember: it does not belong to the group.
-            InvalidArgument: it is a learner.
-            NotLeader: this member does not lead.
-            TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
+            UnknownMember: the group has no such member.
+            InvalidArgument: the member is already a learner.
+            NotLeader: this member is not the leader.
+            TenureError: an error common to all changes, such as `ChangeInProgress`, `WouldLoseQuorum` or
                 `OutcomeUnknown`; see `tenure.engine.Members`.
         """
         ...
@@ -450,33 +450,33 @@ class Members(Protocol):
 
         Args:
             id: the member's id.
-            timeout: seconds to wait; None: the engine's default.
+            timeout: seconds to wait, or None for the engine's default.
 
         Returns:
             The new membership, once this member has applied it.
 
         Raises:
-            UnknownMember: it does not belong to the group.
-            NotLeader: this member does not lead.
-            TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
+            UnknownMember: the group has no such member.
+            NotLeader: this member is not the leader.
+            TenureError: an error common to all changes, such as `ChangeInProgress`, `WouldLoseQuorum` or
                 `OutcomeUnknown`; see `tenure.engine.Members`.
         """
         ...
 
     def change_members(self, changes: Sequence[MemberChange], *, timeout: float | None = None) -> Membership:
-        """Apply several changes as one, through a joint configuration. Returns when the group has left it.
+        """Apply several changes atomically through a joint configuration, and wait until that has ended.
 
         Args:
             changes: the changes to make together.
-            timeout: seconds to wait; None: the engine's default.
+            timeout: seconds to wait, or None for the engine's default.
 
         Returns:
             The new membership, once this member has applied it.
 
         Raises:
-            UnknownMember, AlreadyMember, NotALearner, LearnerBehind: as the single changes.
-            NotLeader: this member does not lead.
-            TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
+            UnknownMember, AlreadyMember, NotALearner, LearnerBehind: see the methods for the individual changes.
+            NotLeader: this member is not the leader.
+            TenureError: an error common to all changes, such as `ChangeInProgress`, `WouldLoseQuorum` or
                 `OutcomeUnknown`; see `tenure.engine.Members`.
         """
         ...
@@ -485,11 +485,11 @@ class Members(Protocol):
         """Take a snapshot now, on any member. Returns the last index that a durable snapshot covers.
 
         Args:
-            timeout: seconds to wait; None: the engine's default.
+            timeout: seconds to wait, or None for the engine's default.
 
         Raises:
-            InvalidArgument: the state machine cannot be dumped.
-            Timeout: it was not durable in time; it may still become so.
+            InvalidArgument: the state machine cannot take a snapshot.
+            Timeout: the snapshot was not durable in time. It may still complete.
         """
         ...
 
@@ -501,15 +501,15 @@ class LeaseProvider(Protocol):
     Each commit and each quorum read on the leader extends the lease, from the instant before the call began. For that,
     the engine must guarantee the following:
 
-    - After a majority has answered a message, no other member can be elected for `lease_duration_ns`, counted from its
-      sending by the leader's clock. That includes drift, and voters that restart.
+    - Once a majority has answered a message, no other member can be elected for `lease_duration_ns` after it was
+      sent, by the leader's clock. This must hold despite clock drift and voter restarts.
     - On the leader, `propose` and `linearizable_read` succeed only after a majority has answered a message that was
       sent during the call.
     - No member answers a command, or shows its effects, before the leader has applied it, as `applied_index` reports.
     - Each callback of `register_leader_loss_callback` is called whenever leadership ends, before a transfer begins, and
       before the voters change. Create the coordinator before the first transfer.
     - In `transfer_leadership`, from that callback on, the leader commits nothing while the target can still take over.
-      A late order to take over must be void, too: after a failed transfer, start a new term.
+      A delayed request to take over must have no effect either: after a failed transfer, start a new term.
 
     After a reported loss, quorum reads start no lease until the member commits a command, or leads in a later term.
     After several reports, a later term counts only if a read has found the member not leading in between.
@@ -517,7 +517,7 @@ class LeaseProvider(Protocol):
 
     @property
     def lease_duration_ns(self) -> int:
-        """The lease that one quorum confirmation grants; 0 if leases are unavailable."""
+        """The length of the lease that one quorum confirmation grants, or 0 if leases are unavailable."""
         ...
 
     @property
@@ -539,13 +539,13 @@ class LeaseReader(Protocol):
     """An engine that keeps the lease itself."""
 
     def try_lease_read(self) -> int | None:
-        """The applied index if the lease covers this instant, else None. Never blocks, never raises."""
+        """Return the applied index if the lease is valid now, otherwise None. Never blocks or raises."""
         ...
 
     def lease_read(self, *, timeout: float | None = None) -> int:
-        """Fence a read by the lease if it is valid, else by a quorum. Returns the applied index.
+        """Make local reads linearizable, using the lease if valid and a quorum otherwise. Returns the applied index.
 
         Args:
-            timeout: seconds to wait; None: the engine's default.
+            timeout: seconds to wait, or None for the engine's default.
         """
         ...

@@ -14,10 +14,10 @@ if TYPE_CHECKING:
 
 __all__ = ["AsyncReplicated", "Replicated", "command", "local", "workload"]
 
-if not TYPE_CHECKING:  # a type checker would take any misspelled name for valid
+if not TYPE_CHECKING:  # otherwise type checkers would accept any misspelled name
 
     def __getattr__(name: str) -> Any:
-        """Load compiled code only for a member, so that a class with commands can be imported on any system."""
+        """Import compiled code lazily, so that a class with commands can be imported on any platform."""
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         require_compiled_core()

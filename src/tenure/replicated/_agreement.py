@@ -1,4 +1,4 @@
-"""`Agreement`: reports that this member has answered a call differently than its caller was told. It stops nothing."""
+"""Reports when a call's result on this member differs from what its caller received. The member keeps running."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ logger = get_logger("tenure.replicated")
 
 
 class Agreement:
-    """The apply thread reports. Any thread may read `notices`.
+    """Records mismatched results for the apply thread. Any thread may read `notices`.
 
     Attributes:
-        member_id: for the messages.
-        is_strict: a difference raises, since the replay that has caused it can be given up.
-        notices: of the first difference. It stays until a restart.
+        member_id: the id shown in messages.
+        is_strict: whether a mismatch raises. Set during a replay that can be abandoned.
+        notices: the notice for the first mismatch, which stays until a restart.
     """
 
     def __init__(self, class_name: str) -> None:
@@ -26,7 +26,7 @@ class Agreement:
         self.notices: tuple[Notice, ...] = ()
 
     def report(self, index: int, name: str | None) -> None:
-        """The answer at `index` differs. `name` is its command, or None if the answer is from a snapshot."""
+        """Report a mismatch at `index`. `name` is the command's name, or None if the result came from a snapshot."""
         call = f"the call at index {index}" if name is None else f"{self._class_name}.{name} at index {index}"
         if self.is_strict:
             raise ValueError(f"{call} has another answer than its caller got")

@@ -1,7 +1,7 @@
-"""`Announcements`: tells the group this member's commands, and checks a call against those of all members.
+"""Announces this member's commands to the group, and checks that all members support a call.
 
-A member that lacks a committed command stops. So the caller checks before it proposes. A member counts from its first
-announcement until it is removed, also while it is down.
+A member that lacks a committed command stops, so the caller checks before it proposes. A member is included in the
+check from its first announcement until it is removed, even while it is down.
 """
 
 from __future__ import annotations
@@ -31,15 +31,15 @@ logger = get_logger("tenure.replicated")
 Shape: TypeAlias = tuple[Any, ...]  # the method, the number of positional arguments, and each keyword
 
 PAUSE_S = 0.02
-PEERS_WAIT_S = 2.0  # for running members that start together with this one
+PEERS_WAIT_S = 2.0  # how long to wait for peers that are starting at the same time
 MAX_SHAPES = 4096
 
 
 class Announcements:
-    """Any thread. It has a thread of its own until this member has announced itself.
+    """Announces this member from a background thread, and validates calls. Thread-safe.
 
     Attributes:
-        is_ready: this member's state has its announcement, and so all initial values.
+        is_ready: whether this member has applied its own announcement, and therefore has all initial values.
     """
 
     def __init__(self, engine: NativeEngine, machine: ReplicatedMachine) -> None:
@@ -47,7 +47,8 @@ class Announcements:
         self._machine = machine
         self._ended = Notifier()
         self._error: TenureError | None = None
-        self._allowed: tuple[object, dict[Shape, CallForm]] = (None, {})  # for one value of `last_announced`
+        # A cache, valid for one value of `last_announced`.
+        self._allowed: tuple[object, dict[Shape, CallForm]] = (None, {})
         self.is_ready = False
         threading.Thread(target=self._run, name="tenure-announce", daemon=True).start()
 
@@ -113,11 +114,11 @@ class Announcements:
     # ------------------------------------------------------------------------------------------------------- calls
 
     def allowed(self, shape: Shape) -> CallForm | None:
-        """Return what `check` has returned for such a call, if no member has announced itself since."""
+        """Return the cached result of `check` for this call shape, or None. A new announcement clears the cache."""
         announced, forms = self._allowed
         try:
             return forms.get(shape) if announced is self._machine.last_announced else None
-        except TypeError:  # no method is unhashable
+        except TypeError:  # unhashable, so not a method
             return None
 
     def name_of(self, shape: Shape) -> str:
@@ -135,7 +136,7 @@ class Announcements:
         return name
 
     def current(self, _: object) -> Announced:
-        """A function for `Coordinator.read`. The result includes every announcement that was acknowledged."""
+        """Return all acknowledged announcements. Pass this method to `Coordinator.read`."""
         return self._machine.last_announced
 
     def check(self, name: str, shape: Shape, announced: Announced) -> CallForm:
@@ -148,7 +149,7 @@ class Announcements:
             )
         declared = declared_by(type(self._machine.owner), name)
         if declared and self._members_among(tuple(id for id in announced if KNOWS_RAISES not in announced[id])):
-            return CallForm(name)  # not remembered, since the removal of a member comes without an announcement
+            return CallForm(name)  # not cached: removing a member would not clear the cache
         allowed = self._allowed
         if allowed[0] is not announced or len(allowed[1]) >= MAX_SHAPES:
             allowed = self._allowed = (announced, {})

@@ -1,12 +1,12 @@
-"""`AnswerTable`: makes each request take effect once, however many copies of it the log has.
+"""Deduplicates requests, so that each takes effect once even if it appears in the log several times.
 
 A caller uses a *slot*, a random number, for one request at a time, and numbers the requests of that slot. The table has
 each slot's last number and answer. A request also carries an index that was applied before its first copy was sent:
 
     that index < the index of every copy;  horizon = the highest index of a request whose slot was dropped
 
-So if a request's slot is not in the table, it has not run if its index is at least the horizon. Otherwise it may have,
-and is too old. Whether a request runs depends only on counts, because the sizes of pickles may differ between members.
+So a request with an unknown slot cannot have run if its index is at least the horizon. Otherwise it may have run, and
+is rejected as too old. This decision depends only on counts, because pickle sizes may differ between members.
 """
 
 from __future__ import annotations
@@ -24,26 +24,26 @@ if TYPE_CHECKING:
 
 __all__ = ["FORGOTTEN", "AnswerTable"]
 
-# These decide which requests run, so a later version must not change the first.
+# MAX_SLOTS determines which requests run, so it must be the same in every version.
 MAX_SLOTS = 65_536
 SMALL_BYTES = 256
-MAX_LARGE_BYTES = 32 << 20  # of all answers above `SMALL_BYTES`
+MAX_LARGE_BYTES = 32 << 20  # the total size of all answers larger than `SMALL_BYTES`
 
 
 class AnswerTable:
-    """A part of the replicated state. Only the apply thread uses it."""
+    """The last answer for each slot. Part of the replicated state, and used only by the apply thread."""
 
     def __init__(self, report: Callable[[int, str | None], None] = lambda *_: None) -> None:
-        """`report` gets the index and the command of an answer that differs from its caller's."""
+        """`report` is called with the index and command name when an answer differs from what the caller received."""
         self._report = report
-        # The number, index, answer and command; the oldest first. Snapshots lack the command.
+        # slot -> (number, index, answer, command name), oldest first. Snapshots omit the command name.
         self._slots: OrderedDict[int, tuple[int, int, bytes, str | None]] = OrderedDict()
         self._large: OrderedDict[int, int] = OrderedDict()  # the size of each large answer, by slot
         self._large_bytes = 0
         self._horizon = 0
 
     def find(self, slot: int, number: int, after_index: int) -> bytes | None:
-        """Return the answer to a request that must not run; None if it is new."""
+        """Return the answer for a duplicate or outdated request, or None if the request is new."""
         last = self._slots.get(slot)
         if last is None:
             return FORGOTTEN if after_index < self._horizon else None
@@ -54,13 +54,13 @@ class AnswerTable:
         return last[2] if number == last[0] else FORGOTTEN
 
     def compare(self, slot: int, other: AnswerTable) -> None:
-        """Report if another table has another answer to the slot's last request."""
+        """Report a mismatch if `other` has a different answer to the slot's last request."""
         own, theirs = self._slots.get(slot), other._slots.get(slot)
         if own is not None and theirs is not None and own[0] == theirs[0] and differs(check_of(theirs[2]), own[2]):
             self._report(own[1], own[3])
 
     def add(self, slot: int, number: int, index: int, answer: bytes, name: str | None = None) -> None:
-        """Keep the answer to a request that has run at `index`."""
+        """Store the answer to the request that ran at `index`."""
         slots = self._slots
         slots[slot] = (number, index, answer, name)
         slots.move_to_end(slot)
@@ -81,7 +81,7 @@ class AnswerTable:
             self._slots[oldest] = (*self._slots[oldest][:2], FORGOTTEN, None)
 
     def dump(self) -> bytes:
-        """Return the whole table."""
+        """Serialise the table."""
         return pickle.dumps((self._horizon, [(slot, last[:3]) for slot, last in self._slots.items()]), PROTOCOL)
 
     def load(self, data: bytes) -> None:

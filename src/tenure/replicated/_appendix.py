@@ -1,8 +1,8 @@
-"""An *appendix* is a dictionary of plain values behind a pickle. Release 3dd9f532 ignores it.
+"""An *appendix* is a dictionary of metadata that follows a pickle. Release 3dd9f532 ignores it.
 
-    pickle;  a pickle of the dictionary;  that one's size in 4 bytes;  MARK
+    pickle;  the pickled dictionary;  the dictionary's size in 4 bytes;  MARK
 
-A pickle ends with a full stop, so the last byte shows whether there is an appendix.
+A pickle ends with ".", so the last byte shows whether there is an appendix.
 """
 
 from __future__ import annotations
@@ -25,20 +25,20 @@ __all__ = [
     "loaded",
 ]
 
-PROTOCOL = 5  # of pickle; fixed, since members may run different versions of Python
+PROTOCOL = 5  # the pickle protocol; fixed, since members may run different Python versions
 MARK = b"+"
 TAIL_BYTES = 5
 
-# The keys:
+# Appendix keys:
 FIELDS = "f"  # the layout of each class with fields, by the class's name
-ALL_LAYOUTS = "a"  # no layout is left out; release 103f9ecf stored only those of dataclasses
-UNFILLED = "u"  # of a snapshot: for each class, the fields that its objects may lack (`unfilled_of`)
-RAISES = "r"  # of a call: the names of the exceptions that are its answer
-CLASS_ATTRIBUTES = "c"  # of a snapshot: a second pickle follows the first
+ALL_LAYOUTS = "a"  # set if FIELDS is complete; release 103f9ecf stored only dataclass layouts
+UNFILLED = "u"  # in snapshots: for each class, the fields that its objects may lack (`unfilled_of`)
+RAISES = "r"  # in calls: the names of the declared exceptions
+CLASS_ATTRIBUTES = "c"  # in snapshots: set if a second pickle with class attributes follows
 
 
 def appendix(values: dict[str, Any]) -> bytes:
-    """Return the bytes to append. Empty values are left out."""
+    """Encode `values` as an appendix, omitting empty ones."""
     if not (values := {key: value for key, value in values.items() if value}):
         return b""
     data = pickle.dumps(values, PROTOCOL)
@@ -46,7 +46,7 @@ def appendix(values: dict[str, Any]) -> bytes:
 
 
 def appendix_of(data: bytes) -> dict[str, Any]:
-    """Return the dictionary behind a pickle; an empty one if there is none. Callers must not change it."""
+    """Return a pickle's appendix, or an empty dictionary if it has none. Callers must not modify the result."""
     if not data.endswith(MARK):
         return {}
     return loaded(data[-TAIL_BYTES - int.from_bytes(data[-TAIL_BYTES:-1], "little") :])
@@ -54,6 +54,6 @@ def appendix_of(data: bytes) -> dict[str, Any]:
 
 @functools.lru_cache(maxsize=1024)
 def loaded(data: bytes) -> dict[str, Any]:
-    """Return the dictionary of an appendix."""
+    """Unpickle an appendix, caching the result."""
     values: dict[str, Any] = pickle.loads(data)
     return values

@@ -1,4 +1,4 @@
-"""`Attributes`: the state of the user's object, and where its initial values come from.
+"""Saves, restores and initialises the attributes of the user's object.
 
 An attribute gets its initial value from the first announcement in the log that has one. Until then, the value from this
 member's own `__init__` stands in for it, since the member may replay older commands. Snapshots leave such a placeholder
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from tenure.replicated._class_attributes import ClassAttributes
 
-__all__ = ["Attributes", "InitialValues", "replicated_object"]  # pickles name the last one in this module
+__all__ = ["Attributes", "InitialValues", "replicated_object"]  # stored pickles look up `replicated_object` here
 
 logger = get_logger("tenure.replicated")
 
@@ -33,18 +33,18 @@ InitialValues: TypeAlias = tuple[tuple[str, ...], bytes]
 
 
 class Attributes:
-    """The attributes of one object.
+    """Manages the attributes of one replicated object.
 
     Attributes:
         owner: the user's object.
-        of_class: the attributes of its classes, while an engine uses the object.
+        of_class: tracks its class attributes; None until an engine opens the object.
         trial: checks the results of `dump`.
     """
 
     def __init__(self, owner: object) -> None:
-        """Take over a new object. Raises `InvalidArgument` if its state cannot be replicated."""
+        """Take ownership of a new object. Raises `InvalidArgument` if its state cannot be replicated."""
         check_layout(owner)
-        self._local_names = check_local_names(owner)  # those that were not reported yet
+        self._local_names = check_local_names(owner)  # each is removed once it has been reported
         self.owner = owner
         self.of_class: ClassAttributes | None = None
         self._placeholders = {name: self._pickled_attribute(name) for name in vars(owner)}
@@ -53,10 +53,10 @@ class Attributes:
         self._own_values = writer.dumps(vars(owner))
         self.trial = Trial(type(owner), self._own_values, writer.classes)
         self._announced: frozenset[str] = frozenset()
-        self._unreadable: list[InitialValues] = []  # of a later version, whose classes this one cannot import
+        self._unreadable: list[InitialValues] = []  # values from newer code, whose classes cannot be imported here
 
     def unannounced(self) -> InitialValues:
-        """Return this member's initial values for the attributes that have none in the log yet. Any thread."""
+        """Return this member's initial values for the attributes that have none in the log yet. Thread-safe."""
         announced = self._announced
         if self._own_names <= announced:
             return (), b""
@@ -72,7 +72,7 @@ class Attributes:
             self._report_hidden()
 
     def dump(self, writer: Writer) -> bytes:
-        """Return the whole state. `writer` is a new one for the owner."""
+        """Pickle the whole state. `writer` must be an unused `Writer` for the owner."""
         values = {name: value for name, value in dict(vars(self.owner)).items() if not self._is_placeholder(name)}
         of_class = None if self.of_class is None else self.of_class.changed(writer.between_frames)
         data = writer.dumps((values, sorted(self._announced), self._unreadable), of_class)
@@ -83,7 +83,7 @@ class Attributes:
     def load(self, data: bytes, *, must_be_complete: bool = False) -> None:
         """Replace the state with the result of `dump`.
 
-        With `must_be_complete`, a new field without a usable default raises `MissingField`, and not just a warning.
+        With `must_be_complete`, a new field without a usable default raises `MissingField` instead of warning.
         """
         (values, announced, unreadable), of_class = Reader(self.owner).loads(data, must_be_complete=must_be_complete)
         if self.of_class is not None:
@@ -100,7 +100,7 @@ class Attributes:
         self._report_hidden()
 
     def _report_hidden(self) -> None:
-        """A former version may have stored an attribute of the object. It is state, so it is not discarded."""
+        """Warn if a stored instance attribute hides a local class attribute. It is state, so it is not discarded."""
         for name in sorted(self._local_names.intersection(vars(self.owner))):
             self._local_names -= {name}
             logger.warning(
@@ -151,7 +151,7 @@ class Attributes:
 
 
 def check_local_names(owner: object) -> frozenset[str]:
-    """Return the class's local names. Refuse one that the object has, since all its attributes are state."""
+    """Return the class's local names. Raises if one is also an instance attribute, since those are always state."""
     cls = type(owner)
     names = local_names(cls, cls)
     if own := sorted(names.intersection(vars(owner))):

@@ -1,8 +1,8 @@
-"""A request's number carries a *check* of the answer that its caller got for the slot's previous request.
+"""Embeds a checksum of the caller's previous answer in each request number, to detect members that diverge.
 
     number = MARK | count << CHECK_BITS | check;  check = 22 bits of a CRC, then 2 for the kind of answer; 0 = unknown
 
-A number need only grow within its slot, so earlier releases just see a large one. Their own numbers count from 1.
+Numbers only have to increase within a slot, so earlier releases, which count from 1, just see a large number.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from tenure.replicated._outcomes import EXCEPTION, REFUSAL, RESULT
 
 __all__ = ["FIRST_NUMBER", "check_of", "contradicts", "differs", "next_number"]
 
-# These are a format: members of different releases compare their checks.
+# These must not change: members of different releases compare their checksums.
 FIRST_NUMBER = MARK = 1 << 63
 CHECK_BITS = 24
 CHECK_MASK, KIND_MASK = (1 << CHECK_BITS) - 1, 3
-KINDS = {RESULT: 1, REFUSAL: 2, EXCEPTION: 3}  # a blanked or cancelled answer has none
-MAX_BYTES = 256  # of a larger result, only the kind is compared
+KINDS = {RESULT: 1, REFUSAL: 2, EXCEPTION: 3}  # forgotten and cancelled answers have no kind
+MAX_BYTES = 256  # for larger results, only the kind is compared
 
 FRAMING = frozenset({"PROTO", "FRAME", "MEMOIZE", "STOP"})
 SCALAR_OPCODES = frozenset({"NONE", "NEWTRUE", "NEWFALSE", "BININT", "BININT1", "BININT2", "LONG1", "BINFLOAT"}).union(
@@ -29,18 +29,18 @@ SCALAR_OPCODES = frozenset({"NONE", "NEWTRUE", "NEWFALSE", "BININT", "BININT1", 
 
 
 def check_of(answer: bytes) -> int:
-    """Describe an answer, which is empty if it is unknown."""
+    """Return the checksum of `answer`. An empty answer means unknown, and gives 0."""
     kind = KINDS.get(answer[0], 0) if answer else 0
     return crc32(answer) << 2 & CHECK_MASK | 1 if kind == 1 and len(answer) <= MAX_BYTES else kind
 
 
 def next_number(number: int, answer: bytes) -> int:
-    """Return the number of the request after one that got `answer`."""
+    """Return the next request number, given the previous one and its answer."""
     return (number | CHECK_MASK) + 1 | check_of(answer)
 
 
 def contradicts(number: int, last_number: int, last_answer: bytes) -> bool:
-    """Whether a request shows that its caller got another answer than this member has for the slot's last request."""
+    """Whether `number` proves that the caller's previous answer differs from this member's `last_answer`."""
     check = number & CHECK_MASK
     if check == check_of(last_answer) or number < MARK:
         return False
@@ -57,7 +57,7 @@ def differs(check: int, answer: bytes) -> bool:
 
 
 def is_scalar(result: bytes) -> bool:
-    """Whether all equal results have this same pickle. Equal sets and tuples do not, nor does NaN. It loads nothing."""
+    """Whether `result` pickles a value that has only one encoding, unlike sets, tuples and NaN. Unpickles nothing."""
     if len(result) > MAX_BYTES:
         return False
     steps = ((opcode.name, value) for opcode, value, _ in pickletools.genops(result) if opcode.name not in FRAMING)

@@ -1,12 +1,11 @@
-"""`ClassAttributes`: state that commands keep in the user's class or its bases, and not in the object.
+"""Replicates state that commands keep in the user's class or its bases rather than in the instance.
 
-An attribute is state once it differs from what it was when the member opened. Only snapshots, restores and the close
-compare that. An attribute that nothing has changed is a constant, which a deployment may change. No rule can tell a
-memo from a balance, so a warning names each attribute that becomes state. A `local` attribute is ignored.
+An attribute becomes state once it differs from its value when the member opened. This is checked only on snapshot,
+restore and close. An unchanged attribute is a constant, which a deployment may change. A cache cannot be told apart
+from real data, so a warning names each attribute that becomes state. A `local` attribute is ignored.
 
-A class belongs to the whole process. If several members use it at once, its attributes cannot be replicated. Neither
-can those of other classes, or the globals of a module, which callers may change as well. A change of these is only
-reported.
+A class belongs to the whole process. If several members share it, its attributes cannot be replicated. Neither can
+module globals or the attributes of other classes, which callers may change as well. Changes to these are only reported.
 """
 
 from __future__ import annotations
@@ -37,24 +36,24 @@ __all__ = ["ClassAttributes", "Stored"]
 
 logger = get_logger("tenure.replicated")
 
-Key: TypeAlias = tuple[Any, str]  # a class, a module or a `FieldCounter`, and a name
-# By the name of the class, "" for the object's own, and the attribute's. Each value is in a tuple, which is empty if
-# the attribute was deleted.
+Key: TypeAlias = tuple[Any, str]  # (class, module or `FieldCounter`; attribute name)
+# Maps (class name, attribute name) to `(value,)`, or to `()` if the attribute was deleted. An empty class name means
+# the object's own class.
 Stored: TypeAlias = dict[tuple[str, str], tuple[object, ...]]
 
 MISSING = object()
-FRAMES_AT_CLOSE = 16  # of 64 KiB; a close does not compare a larger attribute
-SLOW_S = 0.01  # of processor time, for one comparison
+FRAMES_AT_CLOSE = 16  # pickle frames of 64 KiB; larger attributes are not compared on close
+SLOW_S = 0.01  # a comparison that takes this much CPU time is slow
 SHARED = "several members in this process share the class"
 
 open_ones = PerProcess(weakref.WeakSet["ClassAttributes"])
 opening = PerProcess(threading.RLock)
-# What closed members have changed: the value that each left, and how the attribute began.
+# The class attributes that closed members changed, each as (final value, initial sample).
 left_behind: weakref.WeakKeyDictionary[type, dict[str, tuple[object, Sample]]] = weakref.WeakKeyDictionary()
 
 
 class Sample(NamedTuple):
-    """A value at one time. `data` is its pickle. Where there is none, `outline` shows at least some changes."""
+    """An attribute's value at one moment. `data` is its pickle; without one, `outline` can detect some changes."""
 
     value: object
     data: bytes | None
@@ -65,7 +64,7 @@ ABSENT = Sample(MISSING, b"", None)
 
 
 class TooLarge(BaseException):
-    """Ends a comparison. It is no `Exception`, so that it does not count as a failure of pickle."""
+    """Aborts a comparison. Not an `Exception`, so that it is not mistaken for a pickling error."""
 
 
 def limit_of_frames() -> Callable[[], None]:
@@ -83,7 +82,7 @@ def is_data(name: str, value: object) -> bool:
 
 
 def outline_of(value: Any) -> object:
-    """A small dictionary or list shows changes of its values, too."""
+    """Summarise a value cheaply to detect changes. For a small dict or list, summarise each item."""
     outline = flat_outline_of(value)
     if isinstance(outline, int) and outline <= MAX_ITEMS and isinstance(value, dict | list):
         items = list(dict.values(value)) if isinstance(value, dict) else list.copy(value)
@@ -92,7 +91,7 @@ def outline_of(value: Any) -> object:
 
 
 def flat_outline_of(value: Any) -> object:
-    if type(value) in (str, bytes):  # a cache may have large ones
+    if type(value) in (str, bytes):  # hashed, since a cache may hold large strings
         return hex(hash(value))
     if (counter := counter_of(value)) is not None:
         return repr(counter)
@@ -102,19 +101,19 @@ def flat_outline_of(value: Any) -> object:
 
 
 class ClassAttributes:
-    """The attributes of one member's classes. One thread at a time uses it."""
+    """Tracks the class attributes that one member uses. Not thread-safe."""
 
     def __init__(self, owner: object, reach: Reach, member_id: int) -> None:
-        """Note the present values, after undoing what closed members have left."""
+        """Undo the changes that closed members left behind, then record the initial values."""
         self._owner = owner
-        self._assigned = None if reach.assigns_by_text else set(reach.assigned)  # None: any name
+        self._assigned = None if reach.assigns_by_text else set(reach.assigned)  # None if any name may be assigned
         self._member_id = member_id
         self._own = [cls for cls in type(owner).__mro__ if cls in reach.classes]
         self._others = [cls for cls in reach.classes if cls not in self._own and not issubclass(cls, enum.Enum)]
         self._local = {cls: local_names(cls, type(owner)) for cls in (*reach.classes, type(owner))}
         self._globals: list[Key] = [*reach.counters, *reach.containers]
         known = [vars(holder).get(name) for holder, name in self._keys()]
-        self._globals += [(one, "counter") for one in field_counters(self._others, type(owner), known)]
+        self._globals += [(counter, "counter") for counter in field_counters(self._others, type(owner), known)]
         self._maybe_caches = reach.containers
         self._sentinels = sorted(reach.sentinels)
         self._has_copied_sentinel = False
@@ -122,7 +121,7 @@ class ClassAttributes:
         self._reported: set[Key] = set()
         self._named_as_state: set[Key] = set()
         self._named_as_slow: set[Key] = set()
-        self._were_slow: set[Key] = set()  # at their last comparison
+        self._were_slow: set[Key] = set()  # attributes whose last comparison was slow
         with opening.get():
             for other in open_ones.get():
                 self._shared |= (common := set(self._own).intersection(other._own))
@@ -136,7 +135,7 @@ class ClassAttributes:
 
     @property
     def is_whole(self) -> bool:
-        """Whether snapshots lack no change that may be state."""
+        """Whether snapshots capture every change that may be state."""
         return not self._reported and not self._has_copied_sentinel
 
     def check_sentinels(self, stored_classes: Iterable[type]) -> None:
@@ -168,13 +167,13 @@ class ClassAttributes:
         began_s = time.thread_time()
         try:
             data = Writer(self._owner, between_frames).dumps(value)
-        except Exception:  # noqa: BLE001 - a lock, a connection
+        except Exception:  # noqa: BLE001 - for example, a lock or a connection
             data = None
         self._note_cost(key, time.thread_time() - began_s)
         return Sample(value, data, outline_of(value) if data is None else None)
 
     def _note_cost(self, key: Key, spent_s: float) -> None:
-        """One slow comparison proves nothing, since the garbage collector may have run during it."""
+        """Warn after two slow comparisons in a row. A single one may be due to garbage collection."""
         if spent_s < SLOW_S:
             self._were_slow.discard(key)
         elif key not in self._were_slow:
@@ -205,7 +204,7 @@ class ClassAttributes:
         return list(dict.fromkeys((*self._initial, *self._keys())))
 
     def _change(self, key: Key, between_frames: Callable[[], None] | None) -> Sample | None:
-        """Return the attribute's value if that differs from the initial one."""
+        """Return a sample of the attribute if it has changed, otherwise None."""
         initial, now = self._initial.get(key, ABSENT), self._sample(key, between_frames)
         if now.value is not initial.value and self._assigned is not None and key[1] not in self._assigned:
             self._initial[key] = now  # no command can have assigned it, so the program has set a constant
@@ -217,7 +216,7 @@ class ClassAttributes:
         return [(key, now) for key, now in changes if now is not None and self._is_replicable(key, now)]
 
     def _is_replicable(self, key: Key, now: Sample) -> bool:
-        """Report a change that is not."""
+        """Return whether a change can be replicated, and report it if not."""
         if key[0] not in self._own:
             self._report(key, f"only {type(self._owner).__name__} and its bases are replicated")
         elif key[0] in self._shared:
@@ -283,7 +282,7 @@ class ClassAttributes:
                 delattr(*key)
 
     def _class_of(self, class_name: str, name: str) -> type:
-        """A later version may have renamed the class, or moved the attribute."""
+        """Find the class for a stored attribute. Newer code may have renamed the class or moved the attribute."""
         declaring = [cls for cls in self._own if class_name and self._initial.get((cls, name), ABSENT) is not ABSENT]
         named = [cls for cls in declaring or self._own if cls.__qualname__ == class_name]
         return (*named, *declaring, type(self._owner))[0]
@@ -296,7 +295,7 @@ class ClassAttributes:
             setattr(*key, loads(initial.data, self._owner))
 
     def close(self) -> None:
-        """Leave the values as they are, for the next member that this process opens to undo."""
+        """Record the changed attributes, so that the next member opened in this process can reset them."""
         with opening.get():
             open_ones.get().discard(self)
             for key in self._all_keys():
@@ -304,7 +303,7 @@ class ClassAttributes:
                     if (now := self._change(key, limit_of_frames())) is None:
                         continue
                     self._is_replicable(key, now)
-                except TooLarge:  # it counts as changed
+                except TooLarge:  # assume that it changed
                     pass
                 cls, name = key
                 if cls in self._own:

@@ -1,4 +1,4 @@
-"""Which methods are commands, and which calls they accept.
+"""Marks methods as commands, and checks calls against their signatures.
 
 Members of different versions compare parameters, so those are described by plain tuples.
 """
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 __all__ = ["NEVER_DECLARED", "Declared", "Parameters", "command", "commands_of", "declared_by", "mismatch", "name_in"]
 
 Method = TypeVar("Method", bound="Callable[..., Any]")
-Parameters: TypeAlias = tuple[tuple[str, str, bool], ...]  # for each: its name, its kind, whether it has a default
+Parameters: TypeAlias = tuple[tuple[str, str, bool], ...]  # each is (name, kind, has default)
 
 Declared: TypeAlias = tuple[type[Exception], ...]
 
-MARK = "_tenure_command"  # its value is the declared exceptions
+MARK = "_tenure_command"  # the attribute that holds a command's declared exceptions
 NEVER_DECLARED = (MemoryError, RecursionError)  # another member may have more memory or stack
 
 
@@ -70,7 +70,7 @@ def declared_by(cls: type, name: str) -> Declared:
 
 
 def commands_of(cls: type) -> dict[str, Parameters]:
-    """Return the commands of a class, by name. A method that overrides a command is one, too."""
+    """Return a class's commands by name. A method that overrides a command is also a command."""
     names = {
         name
         for base in cls.__mro__
@@ -81,13 +81,13 @@ def commands_of(cls: type) -> dict[str, Parameters]:
 
 
 def parameters_of(method: Callable[..., Any]) -> Parameters:
-    if sys.version_info >= (3, 14):  # it would evaluate annotations, whose names may exist only for type checkers
+    if sys.version_info >= (3, 14):  # do not evaluate annotations, whose names may exist only for type checkers
         from annotationlib import Format
 
-        found = inspect.signature(method, annotation_format=Format.STRING).parameters.values()
+        parameters = inspect.signature(method, annotation_format=Format.STRING).parameters.values()
     else:
-        found = inspect.signature(method).parameters.values()
-    return tuple((one.name, one.kind.name, one.default is not one.empty) for one in found)
+        parameters = inspect.signature(method).parameters.values()
+    return tuple((param.name, param.kind.name, param.default is not param.empty) for param in parameters)
 
 
 def name_in(cls: type, method: object) -> str | None:
@@ -96,7 +96,7 @@ def name_in(cls: type, method: object) -> str | None:
 
 
 def mismatch(parameters: Parameters, positional: int, keywords: Iterable[str]) -> str | None:
-    """Say why a command does not accept so many positional arguments and these keywords; None if it does."""
+    """Return why `positional` arguments and `keywords` do not match `parameters`, or None if they do."""
     parameter = inspect.Parameter
     signature = inspect.Signature(
         [

@@ -1,4 +1,4 @@
-"""Finds the `itertools.count` behind a field's `default_factory`. No snapshot has it, so its numbers would repeat."""
+"""Finds `itertools.count` objects used by a `default_factory`. Snapshots omit them, so their numbers would repeat."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ MAX_DEPTH = 4
 
 
 class FieldCounter:
-    """Has the counter as an attribute, as a module would."""
+    """Holds a field's counter as an attribute, so that it can be tracked like a module global."""
 
     def __init__(self, field: str, counter: object) -> None:
         self.field = field
@@ -28,7 +28,7 @@ class FieldCounter:
 
 def field_counters(classes: Iterable[type], root: type, known: Iterable[object]) -> list[FieldCounter]:
     """Return the counters of the classes' fields, except those among the values in `known`."""
-    seen, found = {id(counter_of(value)) for value in known}, []
+    seen, counters = {id(counter_of(value)) for value in known}, []
     for cls in classes:
         fields = None
         with contextlib.suppress(Exception):  # an odd class must not keep a member from starting
@@ -37,12 +37,12 @@ def field_counters(classes: Iterable[type], root: type, known: Iterable[object])
             for counter in counters_behind(field.factory, root):
                 if id(counter) not in seen:
                     seen.add(id(counter))
-                    found.append(FieldCounter(f"{cls.__qualname__}.{field.name}", counter))
-    return found
+                    counters.append(FieldCounter(f"{cls.__qualname__}.{field.name}", counter))
+    return counters
 
 
 def counters_behind(value: Any, root: type, depth: int = 0) -> Iterator[object]:
-    """Yield the counters that a factory is or refers to. The factory is not called, since that would count."""
+    """Yield the counters that a factory is or refers to. The factory is not called, since that would advance them."""
     if (counter := counter_of(value)) is not None:
         yield counter
     elif depth < MAX_DEPTH:
@@ -57,5 +57,5 @@ def parts_of(value: Any, root: type) -> Iterator[object]:
         yield from (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
         yield from (value.__globals__.get(name) for name in value.__code__.co_names)
         for cell in value.__closure__ or ():
-            with contextlib.suppress(ValueError):  # it is empty
+            with contextlib.suppress(ValueError):  # an empty cell
                 yield cell.cell_contents

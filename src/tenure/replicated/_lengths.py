@@ -1,7 +1,7 @@
-"""`Lengths`: finds a read that adds to an attribute, as a lookup in a `defaultdict` does.
+"""Detects reads that accidentally modify the state, such as a lookup in a `defaultdict`.
 
-Such a read changes only its own member. The apply thread compares the lengths of the attributes before and after
-readers had their turn, so reads pay nothing for it.
+Such a read changes the state on one member only. The apply thread compares the attributes' lengths before and after
+readers run, so the check costs reads nothing.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ logger = get_logger("tenure.replicated")
 
 CONTAINERS = (dict, list, set, collections.deque, bytearray)
 LENGTHS = frozenset(cls.__len__ for cls in CONTAINERS)  # a subclass's own method may be slow, or raise
-MAX_ATTRIBUTES = 64  # it runs for each batch of calls
+MAX_ATTRIBUTES = 64  # keeps the check cheap, since it runs for every batch
 
 
 class Lengths:
-    """Only the apply thread uses it."""
+    """Tracks the lengths of an object's container attributes. Used only by the apply thread."""
 
     def __init__(self, owner: object) -> None:
         self._owner = owner
@@ -34,11 +34,11 @@ class Lengths:
         self._has_reported = False
 
     def note(self) -> None:
-        """Call when the state is whole, and no reader is inside."""
+        """Record the current lengths. The state must be consistent, and no reader may be running."""
         if not self._has_reported:
             values = itertools.islice(vars(self._owner).values(), MAX_ATTRIBUTES)
             self._containers = [
-                one for one in values if issubclass(type(one), CONTAINERS) and type(one).__len__ in LENGTHS
+                value for value in values if issubclass(type(value), CONTAINERS) and type(value).__len__ in LENGTHS
             ]
             self._lengths = list(map(len, self._containers))
 
@@ -46,7 +46,11 @@ class Lengths:
         """Log an error, once, if a length has changed since `note`."""
         if list(map(len, self._containers)) == self._lengths:
             return
-        changed = {id(one) for one, length in zip(self._containers, self._lengths, strict=True) if len(one) != length}
+        changed = {
+            id(container)
+            for container, length in zip(self._containers, self._lengths, strict=True)
+            if len(container) != length
+        }
         names = [name for name, value in dict(vars(self._owner)).items() if id(value) in changed]
         self._has_reported, self._containers, self._lengths = True, [], []
         logger.error(

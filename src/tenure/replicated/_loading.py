@@ -1,7 +1,7 @@
-"""`loads`: the short way through the pickle of a call or an answer. All other cases go to a `Reader`.
+"""The fast path for unpickling calls and answers. Anything unusual falls back to a `Reader`.
 
-A caller's thread wakes with cold caches, where each Python frame is costly. So the usual case is one function.
-pickle uses the `__import__` of the function that calls it. This module's ends the attempt instead of waiting.
+A caller's thread wakes with cold caches, which makes each Python frame costly, so the common case is one function.
+pickle uses its caller's `__import__`; this module overrides it to leave the fast path instead of waiting for an import.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ __all__ = ["loads"]
 
 
 class NotImported(BaseException):
-    """Ends the short way. It passes the user's own code."""
+    """Aborts the fast path. Not an `Exception`, so that user code does not catch it."""
 
 
 def imported_module(name: str, *_: object) -> object:
@@ -36,22 +36,22 @@ globals()["__builtins__"] = {**vars(builtins), "__import__": imported_module}
 
 
 def loads(data: bytes, owner: object = None, waits_for_imports: Callable[[], bool] | None = None) -> Any:
-    """Return the value of a pickle, in which `owner` takes the place of the user's object.
+    """Unpickle `data`, resolving references to the replicated object to `owner`.
 
-    While `waits_for_imports()` is true, a class is used only after its module is imported to the end.
+    While `waits_for_imports()` is true, a class is used only after its module has finished importing.
     """
     try:
         if len(data) < LARGE_BYTES:
             if NAMES_A_CLASS not in data:
                 return pickle.loads(data)
             if owner is None and data[-1] == MARK[0]:
-                more = loaded(data[-TAIL_BYTES - int.from_bytes(data[-TAIL_BYTES:-1], "little") :])
-                for (module_name, name), stored in more[FIELDS].items() if FIELDS in more else ():
+                metadata = loaded(data[-TAIL_BYTES - int.from_bytes(data[-TAIL_BYTES:-1], "little") :])
+                for (module_name, name), stored in metadata[FIELDS].items() if FIELDS in metadata else ():
                     cls = getattr(sys.modules.get(module_name), name, None)
                     if not isinstance(cls, type) or layout_of(cls) != stored:
                         break
                 else:
-                    if ALL_LAYOUTS in more:
+                    if ALL_LAYOUTS in metadata:
                         return pickle.loads(data)
     except NotImported:
         pass

@@ -1,4 +1,4 @@
-"""`local`: the class attributes that the user excludes from the state."""
+"""The `local` decorator, which excludes class attributes from the replicated state."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ __all__ = ["local", "local_names"]
 
 Class = TypeVar("Class", bound=type)
 
-MARK = "__tenure_local__"  # its value is the names
+MARK = "__tenure_local__"  # the attribute that holds a class's local names
 
 
 def local(*names: str) -> Callable[[Class], Class]:
@@ -43,11 +43,11 @@ def local(*names: str) -> Callable[[Class], Class]:
 
 
 def stored_name(cls: type, name: str) -> str:
-    """Python puts the class's name before a private one."""
+    """Apply Python's name mangling to a private attribute name."""
     return f"_{cls.__name__.lstrip('_')}{name}" if name.startswith("__") and not name.endswith("__") else name
 
 
 def local_names(cls: type, root: type) -> frozenset[str]:
-    """Return the local attributes of a class. The replicated class `root` decides for its bases, too."""
+    """Return a class's local attribute names. The names declared on `root` also apply to its bases."""
     deciding = root if cls in root.__mro__ else cls
     return frozenset(name for base in deciding.__mro__ for name in vars(base).get(MARK, ()))

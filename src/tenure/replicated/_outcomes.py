@@ -1,7 +1,7 @@
-"""The bytes of a call's answer. The first one tells a result from a refusal and from a declared exception.
+"""Encodes and decodes a call's answer. The first byte marks it as a result, a refusal or a declared exception.
 
-An exception may have any constructor, so its attributes are sent, each by itself: a bad one spoils no other. An answer
-goes only to its caller, so release 3dd9f532 never reads a declared exception.
+An exception may have any constructor, so its attributes are sent instead. They are pickled separately, so that one
+failure does not lose the rest. An answer goes only to its caller, so release 3dd9f532 never reads a declared exception.
 """
 
 from __future__ import annotations
@@ -40,12 +40,12 @@ __all__ = [
 
 RESULT, REFUSAL, EXCEPTION = pickle.PROTO[0], ord("!"), ord("E")  # a result is a bare pickle
 CANCELLED = b"x"
-FORGOTTEN = b"?"  # the answer to a request that may have run, and does not run now
-SCRIPTS = ("__main__", "__mp_main__")  # another member may import the same file under its name
+FORGOTTEN = b"?"  # the answer to a request that may have run already, and will not run again
+SCRIPTS = ("__main__", "__mp_main__")  # another member may import the script as an ordinary module
 
 
 class IgnoringErrors(contextlib.AbstractContextManager[None]):
-    """Suppresses what an object's own code or pickle raises, but not the exception of a signal handler."""
+    """Suppresses exceptions from user code and pickle, but not those raised by a signal handler."""
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> bool:
         return isinstance(error, Exception) and not is_from_signal_handler(error)
@@ -62,9 +62,9 @@ def is_named(cls: type, name: ClassName) -> bool:
 
 
 def is_declared(error: Exception, names: Iterable[ClassName]) -> bool:
-    """Whether `error` is of one of the classes that a call has declared.
+    """Whether `error` is an instance of a class that the call declared.
 
-    A class that was moved counts if its name stays.
+    A class that has moved still matches if it can be imported under its old name.
     """
     if isinstance(error, NEVER_DECLARED):
         return False
@@ -92,16 +92,16 @@ def set_each(error: BaseException, fields: dict[str, bytes]) -> None:
 
 
 def encode_refusal(refusal: Refused) -> bytes:
-    """Return the answer of a command that has raised `refusal`."""
+    """Encode a command's refusal as an answer."""
     fields = pickled_each({"__class__": type(refusal), **exception_state(refusal)})
     return bytes([REFUSAL]) + plain_dumps((fields, refusal_to_bytes(refusal)))
 
 
 def decode_refusal(answer: bytes) -> Refused:
-    """The plain form stands in for the class, the message and the details where those cannot be unpickled."""
+    """Rebuild a refusal. If its class, message or details cannot be unpickled, use those of its plain encoding."""
     fields, text = pickle.loads(answer[1:])
     plain = refusal_from_bytes(text)
-    with ignoring_errors:  # also if only a later version has the class
+    with ignoring_errors:  # for example, if only newer code has the class
         cls = loads(fields.pop("__class__"))
         refusal: Refused = cls.__new__(cls)
         object.__setattr__(refusal, "args", plain.args)
@@ -112,17 +112,20 @@ def decode_refusal(answer: bytes) -> Refused:
 
 
 def encode_exception(error: Exception) -> bytes:
-    """Return the answer of a command that has raised a declared exception."""
+    """Encode a command's declared exception as an answer."""
     fields = pickled_each(exception_state(error))
     reduce = type(error).__reduce__
     if isinstance(reduce, types.FunctionType) or getattr(reduce, "__objclass__", object).__module__ != "builtins":
-        fields |= pickled_each({"": error})  # it pickles itself
+        fields |= pickled_each({"": error})  # the class has custom pickling
     classes = [name_of(base) for base in type(error).__mro__ if issubclass(base, Exception)]
     return bytes([EXCEPTION]) + plain_dumps((classes, text_of(error), fields))
 
 
 def decode_exception(answer: bytes, declared: Declared) -> Exception:
-    """The nearest base stands in for a class that this member lacks, and the message for unreadable arguments."""
+    """Rebuild a declared exception.
+
+    A missing class is replaced by its nearest available base, and unreadable arguments by the message.
+    """
     names, message, fields = pickle.loads(answer[1:])
     if "" in fields:
         with ignoring_errors:
@@ -143,16 +146,16 @@ def decode_exception(answer: bytes, declared: Declared) -> Exception:
 
 def classes_named(names: list[ClassName], declared: Declared) -> Iterator[Any]:
     for name in names:
-        found = next((cls for cls in declared if is_named(cls, name)), None)
-        if found is None:
+        candidate = next((cls for cls in declared if is_named(cls, name)), None)
+        if candidate is None:
             with ignoring_errors:
-                found = Reader().find(*name)
-        if isinstance(found, type) and issubclass(found, Exception):
-            yield found
+                candidate = Reader().find(*name)
+        if isinstance(candidate, type) and issubclass(candidate, Exception):
+            yield candidate
 
 
 def result_of(answer: bytes, declared: Declared = ()) -> Any:
-    """Return the result in an answer, or raise its error. `declared` has the classes that the call has declared."""
+    """Return the result in an answer, or raise its error. `declared` lists the call's declared exceptions."""
     if answer[0] == RESULT:
         try:
             return loads(answer)

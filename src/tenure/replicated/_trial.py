@@ -1,4 +1,4 @@
-"""`Trial`: loads a snapshot once before it replaces the log, since pickle writes more than it can read.
+"""Test-loads a snapshot before it replaces the log, since pickle can write data that it cannot read back.
 
 The copy must not touch live objects. So a *stand-in* of the same class takes the place of the user's object, and a
 state with a finalizer or a singleton is not copied.
@@ -28,10 +28,10 @@ logger = get_logger("tenure.replicated")
 
 
 class Trial:
-    """The apply thread calls `check_of`. Any thread may call its result, but only one at a time."""
+    """Test-loads snapshots. The apply thread calls `check_of`; the checks may run on any thread, one at a time."""
 
     def __init__(self, root: type, initial_values: bytes, initial_classes: list[type]) -> None:
-        """`initial_values` is a pickle of the attributes of a new object of the class `root`."""
+        """`initial_values` is the pickled attribute dictionary of a new `root` instance."""
         self._root = root
         self._initial_values = initial_values
         self._initial_classes = initial_classes
@@ -39,7 +39,7 @@ class Trial:
         self._has_reported = False
 
     def check_of(self, data: bytes, classes: list[type]) -> Callable[[], None]:
-        """Return a function that raises if a start could not load a state with objects of these classes."""
+        """Return a function that raises if `data`, which has objects of `classes`, would fail to load at startup."""
         for cls in (*classes, *self._initial_classes):
             if (why := obstacle_in(cls, self._root)) is not None:
                 self._report(cls, why)
@@ -63,7 +63,7 @@ class Trial:
         if self._stand_in is None:
             self._stand_in = new_stand_in(self._root)
         try:
-            with contextlib.suppress(Exception):  # as at a start, where `__init__` has run
+            with contextlib.suppress(Exception):  # mimic startup, where `__init__` has already run
                 vars(self._stand_in).update(loads(self._initial_values, self._stand_in))
             Reader(self._stand_in).loads(data)
         finally:
@@ -71,7 +71,7 @@ class Trial:
 
 
 def new_stand_in(cls: type) -> object:
-    """If the class has a `__del__`, the empty object is never freed, not even at the exit."""
+    """Create an empty instance of `cls`. If it has a `__del__`, leak it so that the finalizer never runs."""
     stand_in: object = object.__new__(cls)
     if hasattr(cls, "__del__"):
         import ctypes
@@ -82,16 +82,16 @@ def new_stand_in(cls: type) -> object:
 
 @functools.lru_cache(maxsize=1024)
 def obstacle_in(cls: Any, root: type) -> str | None:
-    """Say why a copy of the class's objects may touch live ones; None if it does not."""
+    """Return why copying an instance of `cls` could affect live objects, or None if it is safe."""
     if hasattr(cls, "__del__") and is_users(module_of(cls, "__del__"), root):
         return "has its own __del__"
     if not may_reuse_objects(cls):
         return None
     if is_users(module_of(cls, "__new__"), root):
         return "has its own __new__"
-    with contextlib.suppress(Exception):  # it needs arguments
+    with contextlib.suppress(Exception):  # `__new__` may require arguments
         if cls.__new__(cls) is cls.__new__(cls):
-            return "is a singleton"  # pickle would set the live object back
+            return "is a singleton"  # unpickling would overwrite the live object's state
     return None
 
 
@@ -101,7 +101,7 @@ def module_of(cls: type, method: str) -> str:
 
 
 def may_reuse_objects(cls: type) -> bool:
-    """Whether its `__new__` is written in Python, and not by Python's own library."""
+    """Whether `cls.__new__` is Python code from outside the standard library, and so may reuse instances."""
     new: object = cls.__new__
     if not isinstance(new, types.FunctionType) or issubclass(cls, tuple):
         return False

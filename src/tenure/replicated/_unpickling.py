@@ -29,7 +29,7 @@ USUAL_STEPS: dict[int, Any] = pickle._Unpickler.dispatch
 
 
 def classes_in(data: bytes) -> tuple[type, ...]:
-    """Load a pickle that this process has just written, and return the classes that it names."""
+    """Load a pickle that this process has just written, and return the classes that it refers to."""
     unpickler = RecordingUnpickler(io.BytesIO(data) if len(data) < LARGE_BYTES else stream_of(data))
     unpickler.load()
     return unpickler.classes
@@ -41,22 +41,22 @@ class Reader:
     __slots__ = ("_layouts", "_owner", "_waits_for_imports")
 
     def __init__(self, owner: object = None, waits_for_imports: Callable[[], bool] | None = None) -> None:
-        """`owner` takes the place of the user's object.
+        """Create a reader that resolves references to the replicated object to `owner`.
 
-        While `waits_for_imports()`, a class is used only when its module is imported to the end: a command may need
-        what follows the class there.
+        While `waits_for_imports()` is true, a class is used only after its module has finished importing, because a
+        command may need later definitions.
         """
         self._owner = owner
         self._waits_for_imports = waits_for_imports
-        self._layouts: dict[ClassName, Layout] | None = None  # None: no class lacks its layout
+        self._layouts: dict[ClassName, Layout] | None = None  # None if the pickle has every class's layout
 
     def loads(self, data: bytes, *, must_be_complete: bool = False) -> tuple[Any, Any]:
-        """Return the value, and the class attributes or None.
+        """Unpickle `data`, and return `(value, class attributes or None)`.
 
-        With `must_be_complete`, a new field without a usable default raises `MissingField`, and not just a warning.
+        With `must_be_complete`, a new field without a usable default raises `MissingField` instead of warning.
         """
-        more, conversions = appendix_of(data), {}
-        layouts, unfilled = more.get(FIELDS, {}), more.get(UNFILLED)
+        metadata, conversions = appendix_of(data), {}
+        layouts, unfilled = metadata.get(FIELDS, {}), metadata.get(UNFILLED)
         for name, stored in layouts.items():
             cls = self.find(*name)
             if not isinstance(cls, type) or (layout := layout_of(cls)) is None:
@@ -64,13 +64,13 @@ class Reader:
             if layout != stored or (unfilled and unfilled[name] != unfilled_of(cls)):
                 lacking = unfilled[name] if unfilled else ()
                 conversions[cls] = Conversion(cls, stored, lacking, must_be_complete=must_be_complete)
-        self._layouts = None if ALL_LAYOUTS in more else layouts
+        self._layouts = None if ALL_LAYOUTS in metadata else layouts
         if not conversions:
             try:
-                return self._load(CompiledUnpickler(stream_of(data)), more)
+                return self._load(CompiledUnpickler(stream_of(data)), metadata)
             except NoLayout:
                 pass
-        return self._load(ConvertingUnpickler(stream_of(data), conversions), more)
+        return self._load(ConvertingUnpickler(stream_of(data), conversions), metadata)
 
     def _load(self, unpickler: CompiledUnpickler | ConvertingUnpickler, more: dict[str, Any]) -> tuple[Any, Any]:
         unpickler.reader = self
@@ -83,20 +83,20 @@ class Reader:
         return (layout := layout_of(found)) is not None and layout[0] != AS_LIST
 
     def find(self, module_name: str, name: str) -> Any:
-        """Return the class or function of this name."""
+        """Look up a class or function by name, importing its module if necessary."""
         if (module_name, name) == OWNER_NAME and self._owner is not None:
             return lambda: self._owner
         module = sys.modules.get(module_name)
         while self._waits_for_imports is not None and self._waits_for_imports() and is_being_imported(module):
             time.sleep(IMPORT_POLL_S)
-        found: Any = None if module is None else getattr(module, name, None)
-        if found is None and module is not None:
+        target: Any = None if module is None else getattr(module, name, None)
+        if target is None and module is not None:
             with contextlib.suppress(AttributeError):
-                found = functools.reduce(getattr, name.split("."), module)
-        if found is None:
+                target = functools.reduce(getattr, name.split("."), module)
+        if target is None:
             __import__(module_name)
-            found = functools.reduce(getattr, name.split("."), sys.modules[module_name])
-        return found
+            target = functools.reduce(getattr, name.split("."), sys.modules[module_name])
+        return target
 
 
 def is_being_imported(module: object) -> bool:
@@ -108,7 +108,7 @@ def stream_of(data: bytes) -> Any:
 
 
 class YieldingStream:
-    """Its methods are written in Python, which lets other threads run between two frames."""
+    """A stream whose `read` is Python code, so that other threads can run between pickle frames."""
 
     def __init__(self, data: bytes) -> None:
         stream = io.BytesIO(data)
@@ -130,7 +130,7 @@ class RecordingUnpickler(pickle.Unpickler):
 
 
 class NoLayout(BaseException):
-    """Ends the compiled unpickler, so that the converting one starts again. It passes the user's own code."""
+    """Triggers a retry with `ConvertingUnpickler`. Not an `Exception`, so that user code does not catch it."""
 
 
 class CompiledUnpickler(pickle.Unpickler):
@@ -143,7 +143,7 @@ class CompiledUnpickler(pickle.Unpickler):
 
 
 class ConvertingUnpickler(pickle._Unpickler):
-    """Only the unpickler in Python lets us see an object's state. It is several times slower than the compiled one."""
+    """Converts changed fields. Only the pure-Python unpickler exposes object state; it is several times slower."""
 
     reader: Reader
     stack: list[Any]
@@ -165,7 +165,7 @@ class ConvertingUnpickler(pickle._Unpickler):
             conversion.set_state(self.stack[-1], state)
 
     def _create(self) -> None:
-        """An object without fields has no state to build."""
+        """Create an object, and convert it now if it was stored without fields, since no BUILD will follow."""
         USUAL_STEPS[pickle.NEWOBJ[0]](self)
         if (conversion := self._conversions.get(type(self.stack[-1]))) is not None and conversion.has_no_state:
             conversion.set_state(self.stack[-1], {})

@@ -54,7 +54,7 @@ def workload(factory: Callable[[], object], requests: Callable[[random.Random, i
 
 
 def canonical(value: object) -> bytes:
-    """Return bytes that are equal for equal values, whichever objects those share."""
+    """Encode `value` so that equal values give equal bytes, regardless of shared references."""
     from tenure.sim.machines import state_of
 
     return repr(state_of(value, other=without_memo)).encode()
@@ -69,7 +69,7 @@ def without_memo(value: object) -> bytes:
 
 
 class SimulatedMachine:
-    """The simulator repeats no write, and compares answers. So this machine has no table, and canonical answers."""
+    """Adapts a replicated object to the simulator, which needs canonical answers but no deduplication."""
 
     def __init__(self, owner: object, founding: bytes) -> None:
         self._machine = ReplicatedMachine(owner)
@@ -102,7 +102,7 @@ class SimulatedMachine:
 
 
 class SingleCopy:
-    """The sequential model. Its states are snapshots."""
+    """The sequential reference model, which represents each state as a snapshot."""
 
     def __init__(self, machine: SimulatedMachine) -> None:
         self._machine = machine

@@ -1,4 +1,4 @@
-"""`shared=True` over PostgreSQL: the holder runs an `Instance` in place of a member, and all else is the same.
+"""`shared=True` for PostgreSQL. The only difference is that the holder runs an `Instance` instead of a member.
 
-The processes meet in a directory for temporary files, which holds only their socket.
+The processes find each other through a temporary directory that holds only the socket.
 """

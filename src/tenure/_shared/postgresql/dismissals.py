@@ -1,7 +1,7 @@
-"""`Dismissals`: takes the requests of an attached process out of a lock's queue once it has stopped renewing that lock.
+"""Removes an attached process's requests from a lock's queue when the process stops renewing that lock.
 
-A Raft leader does that by itself (`_store/locks.pxd`). An instance in PostgreSQL keeps the queue of its own callers,
-and would hand the lock to a frozen worker once for each of its requests. Background thread only.
+A Raft leader does this itself (`_store/locks.pxd`). A PostgreSQL instance queues its own callers, and would otherwise
+grant the lock to a frozen worker once for each queued request. Runs only on the background thread.
 """
 
 from __future__ import annotations
@@ -22,26 +22,26 @@ __all__ = ["Dismissals"]
 
 
 def process_of(lock: LockRequest) -> bytes:
-    """Return the request's note, without the number that follows it."""
+    """Identify the requesting process by the request's note, without the trailing number."""
     return lock.tail.rstrip(b"\x80\0")
 
 
 class Dismissals:
-    """Follows the lock requests of all attached processes."""
+    """Tracks the lock requests of all attached processes."""
 
     def __init__(self, forsake: Callable[[Call], None]) -> None:
         self._forsake = forsake
         self._waiting: dict[Call, LockRequest] = {}
         self._dismissed: set[Call] = set()
-        self._held: dict[bytes, tuple[LockRequest, asyncio.TimerHandle]] = {}  # by name and holder
+        self._held: dict[bytes, tuple[LockRequest, asyncio.TimerHandle]] = {}  # keyed by lock name and owner
 
     def begin(self, call: Call) -> None:
-        """Note a new request."""
+        """Start tracking a request."""
         if (lock := call.lock) is not None and lock.kind == locks.TAKE and process_of(lock).endswith(ASKS_AGAIN):
             self._waiting[call] = lock
 
     def end(self, call: Call) -> bool:
-        """Note a request's outcome. Returns whether the request was given up in order to dismiss it."""
+        """Record a request's outcome. Returns whether the request was cancelled by a dismissal."""
         if (lock := call.lock) is None:
             return False
         holder, taken = lock.head[2:], self._waiting.pop(call, None)
@@ -58,7 +58,7 @@ class Dismissals:
         return was_dismissed
 
     def close(self) -> None:
-        """Dismiss no more requests."""
+        """Cancel all pending dismissals."""
         while self._held:
             self._held.popitem()[1][1].cancel()
 

@@ -1,6 +1,6 @@
 """`Front`: passes the requests of attached processes to an instance.
 
-It runs on the background thread, beside the instance. `_host/attached/local_front.pyx` describes the frames.
+Like the instance, it runs on the background thread. `_host/attached/local_front.pyx` describes the frames.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ if TYPE_CHECKING:
 
 __all__ = ["LEASING", "Front"]
 
-LEASING = b"\0"  # begins a call that is a fence. The bits of `Call.leases` follow.
-UNNUMBERED = b"\1"  # a Redis command that only reads, since an attached process numbers its writes
+LEASING = b"\0"  # the first byte of a fence; the bits of `Call.leases` follow
+UNNUMBERED = b"\1"  # the first byte of a read-only Redis command; attached processes always number their writes
 READ_BYTES = 1 << 16
 CROWDED = b"the process that holds it has too many open files: raise its limit (ulimit -n)"
 
 
 class Front:
-    """Serves the connections that arrive on `channel_listener`, which its caller keeps open until `close`."""
+    """Serves the connections that arrive on `channel_listener`, which the caller must keep open until `close`."""
 
     def __init__(self, instance: Instance, channel_listener: int) -> None:
         self._instance = instance
@@ -61,7 +61,7 @@ class Front:
                 client.close()
 
     def close(self) -> None:
-        """End all connections."""
+        """Close all connections."""
         asyncio.get_running_loop().remove_reader(self._channel_listener.fileno())
         self._channel_listener.close()
         for client in list(self._clients):
@@ -70,21 +70,21 @@ class Front:
 
 
 class Client:
-    """One channel. Its end gives up all its requests."""
+    """Serves one channel from an attached process."""
 
     def __init__(self, instance: Instance, number: int, clients: set[Client], dismissals: Dismissals) -> None:
         self._instance, self._number, self._clients = instance, number, clients
         self._dismissals = dismissals
         self._socket = UnpatchedSocket(fileno=number)
         self._input, self._output = bytearray(), bytearray()
-        self._calls: dict[int, Call] = {}  # by their tags
+        self._calls: dict[int, Call] = {}  # keyed by tag
         self._loop = asyncio.get_running_loop()
         clients.add(self)
         this_process().close_in_children(self._socket)
         self._loop.add_reader(number, self._receive)
 
     def close(self) -> None:
-        """It may be repeated."""
+        """Close the channel and abandon its pending requests. Idempotent."""
         if self in self._clients:
             self._clients.remove(self)
             self._loop.remove_reader(self._number)
@@ -132,21 +132,21 @@ class Client:
     def _answer(self, tag: int) -> None:
         call = self._calls.pop(tag)
         was_dismissed = self._dismissals.end(call)
-        if isinstance(found := call.outcome, bytes):
-            self.reply(tag, OK, found)
-        elif isinstance(found, OutcomeUnknown):
+        if isinstance(outcome := call.outcome, bytes):
+            self.reply(tag, OK, outcome)
+        elif isinstance(outcome, OutcomeUnknown):
             self.reply(tag, Code.UNKNOWN)
-        elif isinstance(found, Closed):
+        elif isinstance(outcome, Closed):
             self.reply(tag, Code.CLOSED)
-        elif isinstance(found, Timeout) and was_dismissed:
+        elif isinstance(outcome, Timeout) and was_dismissed:
             self.reply(tag, OK, DISMISSED)
-        elif isinstance(found, Timeout) and call.is_forsaken:
+        elif isinstance(outcome, Timeout) and call.is_forsaken:
             self.reply(tag, Code.GIVEN_UP)
         else:
-            self.reply(tag, ERROR, framed(found))
+            self.reply(tag, ERROR, framed(outcome))
 
     def reply(self, tag: int, code: int, answer: bytes = b"") -> None:
-        """Send a reply, or keep it until the socket takes it."""
+        """Send a reply, buffering it if the socket is full."""
         if self in self._clients:
             was_idle = not self._output
             self._output += REPLY.pack(len(answer), code, tag, self._instance.index, 0) + answer
@@ -154,7 +154,7 @@ class Client:
                 self._loop.add_writer(self._number, self._send_rest)
 
     def _send(self) -> bool:
-        """Returns whether nothing is left. The reader notices a connection that has ended."""
+        """Send buffered output, and return whether the buffer is now empty. `_receive` handles disconnects."""
         try:
             del self._output[: self._socket.send(self._output, socket.MSG_DONTWAIT | socket.MSG_NOSIGNAL)]
         except BlockingIOError:

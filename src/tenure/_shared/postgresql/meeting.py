@@ -1,4 +1,4 @@
-"""Where the processes of a machine meet that share a store in PostgreSQL, and the arguments that they pass on."""
+"""The rendezvous directory and arguments for processes that share a PostgreSQL store."""
 
 from __future__ import annotations
 
@@ -20,34 +20,35 @@ if TYPE_CHECKING:
 
 __all__ = ["SECRETS", "CopyArguments", "RendezvousDirectory"]
 
-SECRETS = {"password": "postgresql_password", "sslpassword": "key_password"}  # messages hide what has such a name
+# Names ending in _password are hidden in messages.
+SECRETS = {"password": "postgresql_password", "sslpassword": "key_password"}
 FILES = ("passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert")
 FILE_VARIABLES = {"PGSERVICEFILE", "PGSYSCONFDIR", *(f"PG{name.upper()}" for name in FILES)}
 NO_FUNCTION = "a function cannot be passed to the process that holds the copy: give a URL, or open without shared=True"
 
 
 def absolute(path: str) -> str:
-    """Return a value of libpq's that names the same file in any working directory."""
+    """Make a libpq path absolute, leaving its special values unchanged."""
     if path in {"", "system"} or path.startswith("/"):
         return path
-    return os.path.abspath(path)  # noqa: PTH100 - a renewal replaces links
+    return os.path.abspath(path)  # noqa: PTH100 - keep symlinks, which a certificate renewal replaces
 
 
 class CopyArguments(NamedTuple):
-    """In place of `MemberArguments`."""
+    """The PostgreSQL counterpart of `MemberArguments`."""
 
     terms: Terms
     timeout_s: float
 
     def plain(self) -> dict[str, Any]:
-        """Return them as data that means the same in any process and working directory."""
+        """Return the arguments as data that means the same in any process and working directory."""
         address, prefixes, pause_s, may_create, _ = self.terms  # each process polls for itself
         if address.parameters is None:
             raise refuse("shared", NO_FUNCTION)
         parameters = dict(address.parameters)
         parameters |= {name: absolute(parameters[name]) for name in FILES if name in parameters}
         if address.password_file is None and "service" not in parameters and "PGSERVICE" not in os.environ:
-            parameters.setdefault("password", os.environ.get("PGPASSWORD", ""))  # the holder's own may be older
+            parameters.setdefault("password", os.environ.get("PGPASSWORD", ""))  # the holder's value may be outdated
         secrets = {ours: parameters.pop(theirs, "") for theirs, ours in SECRETS.items()}
         settings = {"name": address.name, "read_mostly": list(prefixes), "failover_pause_s": pause_s}
         if address.password_file is not None:
@@ -58,14 +59,14 @@ class CopyArguments(NamedTuple):
 
     @classmethod
     def from_plain(cls, given: Mapping[str, Any]) -> CopyArguments:
-        """The reverse of `plain`."""
+        """Rebuild the arguments from the result of `plain`."""
         parameters = given["postgresql"] | {theirs: given[ours] for theirs, ours in SECRETS.items() if given[ours]}
         address = Address(parameters, given["name"], given.get("postgresql_password_file"))
         terms = Terms(address, tuple(given["read_mostly"]), given["failover_pause_s"], given.get("create", True))
         return cls(terms, given["timeout_s"])
 
     def digest(self) -> str:
-        """Processes share a copy if this is equal. It shows in the keeper's command line, so it covers no password."""
+        """Hash the arguments that must match to share a copy. Omits passwords, since `ps` shows the hash."""
         given = self.plain()
         variables = sorted(
             (name, absolute(value) if name in FILE_VARIABLES else value)
@@ -73,20 +74,20 @@ class CopyArguments(NamedTuple):
             if name.startswith("PG") and name != "PGPASSWORD"
         )
         text = ascii((sorted(given["postgresql"].items()), variables, given["name"], given["read_mostly"]))
-        # A holder of release 01a181e4 would ignore these two.
+        # Hash these two as well, to avoid attaching to a holder of release 01a181e4, which would ignore them.
         text += "".join(ascii(given[name]) for name in ("postgresql_password_file", "create") if name in given)
         return hashlib.sha256(text.encode()).hexdigest()[:32]
 
 
 class RendezvousDirectory(SharedDirectory):
-    """A directory that only the process's user can enter."""
+    """A directory that only the current user can access."""
 
     def __init__(self, digest: str) -> None:
         self._digest = digest
         super().__init__(private_folder() / digest)
 
     def reopened(self) -> RendezvousDirectory:
-        """A worker may run as another user than its parent."""
+        """Look up the directory again, since a worker may run as a different user than its parent."""
         return RendezvousDirectory(self._digest)
 
 
@@ -95,9 +96,9 @@ def private_folder() -> Path:
     try:
         folder = Path(tempfile.gettempdir(), f"tenure-{os.geteuid()}")
         folder.mkdir(0o700, exist_ok=True)
-        found = folder.lstat()
+        status = folder.lstat()
     except OSError as error:
         raise StorageError(f"this process has no folder for a socket ({error}): {remedy}", errno=error.errno) from error
-    if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.geteuid() or found.st_mode & 0o077:
+    if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid() or status.st_mode & 0o077:
         raise StorageError(f"{folder} is not a private folder of this user: remove it, or {remedy}", path=str(folder))
     return folder

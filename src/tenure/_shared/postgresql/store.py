@@ -1,4 +1,4 @@
-"""`SharedPostgresStore`: what `tenure.open` returns for a URL of PostgreSQL with `shared=True`."""
+"""The store that `tenure.open` returns for a PostgreSQL URL with `shared=True`."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ ANSWER_S = 0.5
 
 
 class SharedCopyBackend(MappedBackend):
-    """It reads the holder's copy, and has that refreshed as its own reads need it."""
+    """Reads the holder's copy of the data, and requests refreshes as needed."""
 
     def __init__(self, arguments: CopyArguments, *, keeper: bool | None) -> None:
         self.traits = traits_of(arguments.terms)._replace(may_block_a_loop=True)  # the holder is on this machine
@@ -85,10 +85,10 @@ class SharedCopyBackend(MappedBackend):
 
 
 class SharedCopyMonitor(MappedMonitor):
-    """It asks the holder about the copy."""
+    """Reports on the shared copy by querying the holder."""
 
     def notices(self) -> dict[str, str]:
-        """Only members have them."""
+        """Return no notices, since only Raft members have any."""
         return {}
 
     def overview(self) -> Overview:
@@ -103,17 +103,17 @@ class SharedCopyMonitor(MappedMonitor):
     def metrics(self) -> Sequence[Metric]:
         """See `Monitor`."""
         with contextlib.suppress(TenureError):  # the copy is moving to another process
-            return [Metric(*one) for one in self.backend.ask_holder("metrics", timeout=ANSWER_S)]
+            return [Metric(*fields) for fields in self.backend.ask_holder("metrics", timeout=ANSWER_S)]
         return ()
 
     def state_hash(self) -> int:
-        """See `count`."""
+        """See `Monitor`. Needs a fence, as `count` does."""
         self.backend.fence(None)
         return super().state_hash()
 
 
 class SharedPostgresStore(InPostgres, AttachedStore):
-    """A store whose copy is in some process of this machine. It survives forks."""
+    """A PostgreSQL store whose local copy is shared by this machine's processes. It survives forks."""
 
     _backend: SharedCopyBackend
 

@@ -1,4 +1,4 @@
-"""`CopyTenant`: the instance that a holder runs for all processes of its machine."""
+"""The PostgreSQL instance that a holder runs for all processes on its machine."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
 
 __all__ = ["CopyTenant"]
 
-TEND_S = 1.0  # between two searches for processes that have gone
+TEND_S = 1.0  # how often to check for exited processes
 
 
 class CopyTenant:
-    """See `Tenant`."""
+    """A `Tenant` that keeps a local copy of a PostgreSQL store."""
 
     def __init__(self, arguments: Mapping[str, Any], channel_listener: int) -> None:
         terms, self._timeout_s = CopyArguments.from_plain(arguments)
@@ -83,12 +83,12 @@ class CopyTenant:
         if name == "obstacle":
             return self._instance.diagnosis()
         if name == "metrics":
-            return [tuple(one) for one in report.metrics_of(self._instance)]
+            return [tuple(metric) for metric in report.metrics_of(self._instance)]
         return tuple(report.overview_of(self._instance)) if name == "overview" else NotImplemented
 
     def note_arguments(self, arguments: Sequence[Mapping[str, Any]]) -> None:
-        """See `Tenant`. The server may accept only the password of a newer process."""
-        passwords = (one.get(SECRETS["password"]) for one in arguments)
+        """See `Tenant`. Collects the passwords, since after a rotation only a newer process's may work."""
+        passwords = (given.get(SECRETS["password"]) for given in arguments)
         self._instance.terms.address.other_passwords = list(filter(None, passwords))
 
     def end_session(self, last_word: bytes) -> None:
@@ -97,17 +97,17 @@ class CopyTenant:
             ask(self._instance, last_word, LAST_WORD_S, is_read=False)
 
     def failure(self) -> None:
-        """An instance heals by itself."""
+        """Return None, since an instance recovers on its own."""
 
     def has_failed_for_good(self) -> bool:
-        """See `failure`."""
+        """Return False, since an instance recovers on its own."""
         return False
 
     def expect_end(self) -> None:
-        """An instance leads nothing."""
+        """Do nothing, since an instance has no leadership to transfer."""
 
     def close_endpoints(self) -> None:
-        """It has none."""
+        """Do nothing, since an instance listens on no ports."""
 
     def close(self, *, graceful: bool, timeout: float | None = None) -> None:
         """See `Tenant`."""

@@ -1,7 +1,7 @@
 """The files `closed-INDEX-TERM-FINGERPRINT`: the state of a replicated object when its member was closed.
 
-They replace no log and no other snapshot, so any of them may be lost or unreadable. Releases up to 3dd9f532 ignore
-them. Only the process that has locked the directory may use them.
+They are written in addition to the log and the regular snapshots, so losing one is harmless. Releases up to 3dd9f532
+ignore them. Only the process that has locked the directory may use them.
 """
 
 from __future__ import annotations
@@ -36,23 +36,23 @@ class ClosingSnapshot(NamedTuple):
     path: Path
 
     def read(self) -> list[bytes]:
-        """Raises `StorageError` if the file is damaged or gone."""
+        """Return the snapshot's chunks. Raises `StorageError` if the file is damaged or missing."""
         pieces = pieces_file.read(self.path)
         if pieces is None:
             raise StorageError(f"{self.path} is gone: start the member again", path=str(self.path))
         return pieces
 
     def remove(self) -> None:
-        """A file that cannot be removed only takes space."""
+        """Delete the file. Errors are ignored, since a leftover file only wastes space."""
         with contextlib.suppress(OSError):
             self.path.unlink()
 
 
 def listed(directory: str | Path) -> list[ClosingSnapshot]:
-    """Return the files, the newest first."""
-    found = [(NAME.fullmatch(path.name), path) for path in Path(directory).glob("closed-*")]
+    """Return the directory's closing snapshots, newest first."""
+    matches = [(NAME.fullmatch(path.name), path) for path in Path(directory).glob("closed-*")]
     return sorted(
-        (ClosingSnapshot(int(name[1], 16), int(name[2], 16), int(name[3], 16), path) for name, path in found if name),
+        (ClosingSnapshot(int(name[1], 16), int(name[2], 16), int(name[3], 16), path) for name, path in matches if name),
         reverse=True,
     )
 
@@ -68,9 +68,9 @@ def write(
     loaded_index: int,
     sync: bool,
 ) -> None:
-    """Add a file. Raises `StorageError` if it could not be made durable.
+    """Write a closing snapshot and prune older ones. Raises `StorageError` if it could not be made durable.
 
-    Of the older ones, those stay that a start may need after a deployment is undone: the newest of each other code, and
+    Snapshots that may be needed after a deployment is rolled back are kept: the newest for each other fingerprint, and
     the one at `loaded_index`, which is known to load.
     """
     for unfinished in Path(directory).glob("closed-*.new"):
@@ -79,8 +79,8 @@ def write(
     path = Path(directory) / f"closed-{index:016x}-{term:016x}-{fingerprint:016x}"
     pieces_file.write(path, pieces, sync=sync, check_time=check_time)
     kept: list[int] = []
-    for one in listed(directory):
-        if one.last_index == loaded_index or (one.fingerprint not in kept and len(kept) < MAX_FILES):
-            kept.append(one.fingerprint)
+    for snapshot in listed(directory):
+        if snapshot.last_index == loaded_index or (snapshot.fingerprint not in kept and len(kept) < MAX_FILES):
+            kept.append(snapshot.fingerprint)
         else:
-            one.remove()
+            snapshot.remove()

@@ -10,14 +10,14 @@ __all__ = ["UNNAMED", "called", "cluster_uuid"]
 
 NAMESPACE = uuid.UUID("6f1b3b5e-54a5-4d52-9c0d-3d1f3a2b7e10")
 said: dict[uuid.UUID, str] = {}  # the names that this process has seen
-UNNAMED = "tenure"  # the cluster of a store that was opened without a name
+UNNAMED = "tenure"  # the default cluster name
 
 
 def cluster_uuid(cluster_id: str | uuid.UUID | bytes) -> uuid.UUID:
     """Return a cluster's UUID. Accepts a UUID (object, text or 16 bytes), or a name to derive one from.
 
     Raises:
-        InvalidArgument: it is none of these, or empty.
+        InvalidArgument: `cluster_id` is empty or has none of these forms.
     """
     if isinstance(cluster_id, uuid.UUID):
         return cluster_id

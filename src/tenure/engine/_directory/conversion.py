@@ -30,9 +30,9 @@ def convert_former(directory: str | os.PathLike[str], cluster_id: bytes, member_
     from tenure.engine._directory import first_store  # rarely needed
 
     logger.warning("%s was written by the first version of tenure: it is being converted", directory)
-    made = first_store.upgrade(directory, owner=(cluster_id, member_id))
-    if made is not None:
-        logger.warning("%s is converted; the old files are in %s", directory, made.kept)
+    upgraded = first_store.upgrade(directory, owner=(cluster_id, member_id))
+    if upgraded is not None:
+        logger.warning("%s is converted; the old files are in %s", directory, upgraded.kept)
 
 
 def is_fresh(directory: Path) -> bool:

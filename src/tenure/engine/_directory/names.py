@@ -1,6 +1,6 @@
-"""Interprets the name of a directory that did not pass through a shell: `~` is expanded, and a URL is refused.
+"""Resolves the path of a data directory, expanding `~` as a shell would and rejecting URLs.
 
-Earlier versions took both for the names of folders. Data that they have put there stays in use, with a warning.
+Earlier versions treated both as literal folder names. Data that they stored there stays in use, with a warning.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ logger = get_logger("tenure.engine")
 
 
 def is_literal(name: str) -> bool:
-    """Whether `name` can only mean the folder of that name."""
+    """Whether `name` is a plain path, without a leading `~` or a URL scheme."""
     return not name.startswith("~") and not SCHEME.match(name)
 
 
@@ -31,22 +31,22 @@ def holds_member(directory: Path) -> bool:
     """Whether a member has data in `directory`."""
     try:
         return not is_fresh(directory)
-    except OSError:  # a URL may be longer than a file's name
+    except OSError:  # a URL can exceed the maximum file name length
         return False
 
 
 def directory_named(
     given: str | os.PathLike[str], folder: Path = Path(), in_use: Callable[[Path], bool] = holds_member
 ) -> str:
-    """The directory that `given` means. An ordinary name is returned as it is.
+    """Resolve `given` to a directory path. A plain path is returned unchanged.
 
     Args:
-        given: the name.
-        folder: where earlier versions have looked for it.
-        in_use: whether they have left data in a directory.
+        given: the path as the user wrote it.
+        folder: the base directory against which earlier versions resolved it.
+        in_use: checks whether a directory already has data.
 
     Raises:
-        InvalidArgument: it is a URL, or begins with a home directory that does not exist.
+        InvalidArgument: `given` is a URL, or starts with an unknown home directory.
     """
     name = os.fsdecode(given)
     if is_literal(name):

@@ -1,4 +1,4 @@
-"""What a member says about a directory that does not suit its settings."""
+"""Errors and warnings for a data directory that does not match the member's settings."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ RESTORE = "`tenure restore --id ID --members ID,ID,...`"
 
 
 def explain_foreign(error: ForeignCluster, directory: str, cluster: uuid.UUID, member_id: int) -> ForeignCluster:
-    """Return a refusal that names the directory's owner, and the member that wanted to open it.
+    """Return an error that names the directory's owner and the member that tried to open it.
 
-    `error` is returned if the directory is this member's. Then a single file in it is another's, and `error` names it.
+    If this member owns the directory, only one file is foreign. `error` names that file and is returned unchanged.
     """
     try:
         identity = identity_of(directory)
@@ -60,9 +60,9 @@ def explain_foreign(error: ForeignCluster, directory: str, cluster: uuid.UUID, m
 def warn_if_alone(roster: Roster, member_id: int, listed_voters: Sequence[int]) -> None:
     """Warn if the settings list several voters, but the directory's cluster has never had any other member.
 
-    That is no error, since a cluster grows this way. But until then, the list promises copies that do not exist.
+    This is not an error, since it is how a cluster grows. Until then, the settings suggest replicas that do not exist.
     """
-    has_changed = any(one.index > roster.base_index for one in roster.entries)
+    has_changed = any(entry.index > roster.base_index for entry in roster.entries)
     if len(listed_voters) > 1 and roster.base_voters == (member_id,) and not has_changed:
         logger.warning(
             "member %d is the only voter of its cluster, although its settings list %d, so no other member has its "

@@ -1,6 +1,6 @@
-"""The format of the files in which Python keeps a snapshot of a state machine.
+"""The file format for state machine snapshots that are written from Python.
 
-MAGIC;  each piece after its size in 8 bytes;  the SHA-256 of all that
+A file holds MAGIC, then each chunk with an 8-byte length prefix, then the SHA-256 of everything before.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ BLOCK_BYTES = 8 << 20
 
 
 def write(path: Path, pieces: list[bytes], *, sync: bool, check_time: Callable[[], None] = lambda: None) -> None:
-    """Replace the file. Raises `StorageError` if it could not be made durable. Calls `check_time` every so often."""
+    """Replace the file, calling `check_time` between blocks. Raises `StorageError` if writing or syncing fails."""
     replace_file(path, blocks_of(pieces, check_time), sync=sync, mode=0o600)
 
 
@@ -43,7 +43,7 @@ def blocks_of(pieces: list[bytes], check_time: Callable[[], None]) -> Iterator[b
 
 
 def read(path: Path, remedy: str = "delete it") -> list[bytes] | None:
-    """Return the pieces; None if there is no file. Raises `StorageError` if it is damaged."""
+    """Return the chunks, or None if the file is missing. Raises `StorageError` if it is damaged."""
     try:
         data = path.read_bytes()
     except FileNotFoundError:

@@ -1,8 +1,8 @@
 """The file `replaced` of a data directory: the clusters that `tenure recover` has replaced, in any group of its store.
 
-A cluster's *identity* is the random id that its founding or its restore has drawn. Its name would not do, because a
-group that is restored from a backup has the name of the original. But several founders derive the identity from their
-backup and their ids, so the same restore gives the same one again. Earlier releases ignore the file.
+A cluster is recorded by its *identity*, a random id chosen when it is founded or restored. Its name is not enough,
+because a group restored from a backup keeps the original name. However, a restore with several founders derives the
+identity from the backup and their ids, so repeating it gives the same identity. Earlier releases ignore the file.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ Replaced: TypeAlias = frozenset[tuple[int, int]]  # the group's number and the c
 
 
 def read(directory: Path) -> Replaced:
-    """Return what a directory records. Damage is only logged, since the other members have the same record."""
+    """Return the replaced clusters. A damaged file is only logged, since the other members have the same record."""
     path = directory / FILE_NAME
     try:
         return frozenset((whole(group), int(identity, 16)) for group, identity in json.loads(path.read_bytes()))
@@ -41,6 +41,6 @@ def write(directory: Path, replaced: Replaced) -> None:
     """Replace the record durably. Only the process that has locked the directory may call this.
 
     Raises:
-        StorageError: it could not be made durable.
+        StorageError: the file could not be written or synced.
     """
-    replace_file(directory / FILE_NAME, json.dumps([[group, f"{one:016x}"] for group, one in sorted(replaced)]) + "\n")
+    replace_file(directory / FILE_NAME, json.dumps([[group, f"{id:016x}"] for group, id in sorted(replaced)]) + "\n")

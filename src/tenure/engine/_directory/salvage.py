@@ -1,8 +1,8 @@
-"""Reads what is intact in a member's directory, for `tenure recover`. It changes nothing; the caller holds the lock.
+"""Reads the intact data in a member's directory for `tenure recover`. Read-only; the caller must hold the lock.
 
-A directory that a start would accept is read as a start reads it. In a damaged one, every batch whose checksums hold
-is read, also behind the damage. Each group then keeps the intact snapshot from which the log leads furthest without a
-gap. Entries behind a gap are lost, because each entry builds on the state that the earlier ones have left.
+A healthy directory is read just as at startup. In a damaged one, every batch with valid checksums is read, even past
+the damage. Each group then keeps the intact snapshot from which the log continues furthest without a gap. Entries after
+a gap are lost, because each entry depends on the state left by the earlier ones.
 """
 
 from __future__ import annotations
@@ -34,14 +34,14 @@ BLOCK_BYTES = 4096
 
 
 class Remains(NamedTuple):
-    """What a new cluster can be made of.
+    """The intact data from which a new cluster can be built.
 
     Attributes:
         groups: the log of each group.
-        snapshots: the intact files that connect to each log.
-        damage: what is damaged and what is lost, in sentences.
+        snapshots: the intact snapshots that match each log.
+        damage: messages that describe damaged files and lost data.
         is_salvaged: the logs were pieced together, so they may end earlier than other files expect.
-        closed_state: if the first group's log begins after a closing snapshot, the pieces of that snapshot.
+        closed_state: the chunks of the closing snapshot that the first group's log starts from, if any.
     """
 
     groups: dict[int, RecoveredGroup]
@@ -52,7 +52,10 @@ class Remains(NamedTuple):
 
 
 def is_damage(error: StorageError) -> bool:
-    """Whether a file is damaged, missing or unreadable for good. A wrong permission, for example, must lose nothing."""
+    """Whether `error` means that a file is damaged, missing or permanently unreadable.
+
+    Other errors, such as wrong permissions, must not cause data to be discarded.
+    """
     return isinstance(error, CorruptLog) or (type(error) is StorageError and error.errno in (None, errno.EIO))
 
 
@@ -61,10 +64,10 @@ def finding_of(error: StorageError) -> str:
 
 
 def read(folder: Path, cluster_id: uuid.UUID) -> Remains:
-    """Read the directory.
+    """Return the directory's intact data.
 
     Raises:
-        StorageError: nothing in it is intact, or it cannot be read for another reason than damage.
+        StorageError: nothing is intact, or reading failed for a reason other than damage.
     """
     snapshots, errors = intact_snapshots(folder, cluster_id)
     reached = 0
@@ -75,7 +78,7 @@ def read(folder: Path, cluster_id: uuid.UUID) -> Remains:
             short = list(short_segments(reader))
         usable = {number: connecting(group, snapshots[number]) for number, group in groups.items()}
         if all(usable[number] for number, group in groups.items() if group.snapshot is not None):
-            return Remains(groups, usable, (*short, *(f"{finding_of(one)} It is skipped." for one in errors)))
+            return Remains(groups, usable, (*short, *(f"{finding_of(fault)} It is skipped." for fault in errors)))
         errors = errors or [StorageError("the snapshot that the log starts from is missing", path=str(folder))]
     except StorageError as error:
         if not is_damage(error):
@@ -97,7 +100,7 @@ def short_segments(reader: LogReader) -> Iterator[str]:
 
 
 def listed_snapshots(folder: Path) -> Iterator[tuple[int, Snapshot]]:
-    """The group, index and term in the name of each snapshot file."""
+    """Yield the group, index and term of each snapshot file, parsed from its name."""
     for name in filter(None, (SNAPSHOT.fullmatch(path.name) for path in sorted(folder.glob("snap-*")))):
         yield int(name[1], 16), Snapshot(int(name[2], 16), int(name[3], 16))
 
@@ -105,14 +108,14 @@ def listed_snapshots(folder: Path) -> Iterator[tuple[int, Snapshot]]:
 def intact_snapshots(
     folder: Path, cluster_id: uuid.UUID
 ) -> tuple[defaultdict[int, list[Snapshot]], list[StorageError]]:
-    """The intact snapshots of each group, oldest first, and the errors of the others."""
+    """Return each group's intact snapshots, oldest first, and an error for each unusable one."""
     files = SnapshotFolder(folder, cluster_id.bytes)
     intact: defaultdict[int, list[Snapshot]] = defaultdict(list)
     errors = []
-    for number, one in listed_snapshots(folder):
+    for number, snapshot in listed_snapshots(folder):
         try:
-            files.verify(number, one.index, one.term)
-            intact[number].append(one)
+            files.verify(number, snapshot.index, snapshot.term)
+            intact[number].append(snapshot)
         except StorageError as error:
             if not is_damage(error) and not isinstance(error, ForeignCluster):
                 raise
@@ -124,14 +127,14 @@ def connecting(group: RecoveredGroup, snapshots: list[Snapshot]) -> list[Snapsho
     terms = {entry.index: entry.term for entry in group.entries}
     if group.snapshot is not None:
         terms[group.snapshot.index] = group.snapshot.term
-    return [one for one in snapshots if terms.get(one.index) == one.term]
+    return [snapshot for snapshot in snapshots if terms.get(snapshot.index) == snapshot.term]
 
 
 # -------------------------------------------------------------------------------------------------------- a damaged log
 
 
 def content_of(path: Path) -> bytes:
-    """The bytes of a file, with zeros for the blocks that the disk cannot read."""
+    """Read a file, substituting zeros for unreadable blocks."""
     with path.open("rb", buffering=0) as file:
         blocks = []
         for offset in range(0, os.fstat(file.fileno()).st_size, BLOCK_BYTES):
@@ -145,10 +148,10 @@ def content_of(path: Path) -> bytes:
 
 
 def owner_of_log(folder: Path) -> tuple[uuid.UUID, int] | None:
-    """The cluster and the member that the segments name; None unless their intact headers agree."""
+    """Return the cluster id and member id from the intact segment headers, or None unless they all agree."""
     owners = {intact_header(content_of(path)) for path in folder.glob("wal-*.log")}
-    found = [(uuid.UUID(bytes=one[0]), one[1]) for one in owners if one is not None]
-    return found[0] if len(found) == 1 else None
+    ids = [(uuid.UUID(bytes=owner[0]), owner[1]) for owner in owners if owner is not None]
+    return ids[0] if len(ids) == 1 else None
 
 
 class GroupPieces:
@@ -156,8 +159,8 @@ class GroupPieces:
 
     Attributes:
         hard: the latest hard state.
-        last_index: where the log ended, by the latest record that says so.
-        may_go_on: batches are missing behind that record.
+        last_index: the end of the log, according to the latest record that indicates it.
+        may_go_on: whether batches are missing after that record.
     """
 
     def __init__(self) -> None:
@@ -167,17 +170,17 @@ class GroupPieces:
         self._entries: dict[int, Entry] = {}
         self._top = 0
         self._follows_gap = False
-        self._committed = 0  # before the first gap behind the last entry
-        self._breaks: set[int] = set()  # the indexes of entries that may not belong behind their predecessors
+        self._committed = 0  # the commit index when the current gap began
+        self._breaks: set[int] = set()  # indexes of entries whose predecessor may have been overwritten
 
     def note_gap(self) -> None:
-        """Call where batches are missing."""
+        """Record that batches are missing at this point."""
         if not self._follows_gap:
             self._committed = self.hard.commit
         self.may_go_on = self._follows_gap = True
 
     def add(self, record: Record) -> None:
-        """Call for each record, in order."""
+        """Add the next record, in log order."""
         value = record.value
         if isinstance(value, HardState):
             self.hard = value
@@ -202,16 +205,16 @@ class GroupPieces:
         self.may_go_on = self._follows_gap = False
 
     def behind(self, snapshot: Snapshot) -> list[Entry]:
-        """The entries that follow a snapshot without a gap."""
+        """Return the entries that follow `snapshot` without a gap."""
         own = self._entries.get(snapshot.index)
-        found: list[Entry] = []
+        entries: list[Entry] = []
         index, term = snapshot.index + 1, snapshot.term
         if own is not None and own.term != term and index not in self._breaks:
-            return found  # the entries are of a history that the snapshot has replaced
-        while (entry := self._entries.get(index)) and entry.term >= term and not (found and index in self._breaks):
-            found.append(entry)
+            return entries  # the snapshot superseded these entries
+        while (entry := self._entries.get(index)) and entry.term >= term and not (entries and index in self._breaks):
+            entries.append(entry)
             index, term = index + 1, entry.term
-        return found
+        return entries
 
 
 def read_pieces(folder: Path, cluster_id: uuid.UUID, numbers: Iterable[int], reached: int) -> dict[int, GroupPieces]:
@@ -239,17 +242,17 @@ def read_pieces(folder: Path, cluster_id: uuid.UUID, numbers: Iterable[int], rea
 
 
 def closed_states(folder: Path) -> Iterator[tuple[Snapshot, list[bytes]]]:
-    """The intact closing snapshots of a replicated object, newest first."""
-    for one in closing_snapshots.listed(folder):
+    """Yield the intact closing snapshots of a replicated object, newest first."""
+    for snapshot in closing_snapshots.listed(folder):
         try:
-            yield Snapshot(one.last_index, one.term), one.read()
+            yield Snapshot(snapshot.last_index, snapshot.term), snapshot.read()
         except StorageError as error:
             if not is_damage(error):
                 raise
 
 
 def end_of(start: Snapshot, entries: list[Entry]) -> tuple[int, int]:
-    """The term and the index at which a log ends. The greater is the later, as in an election."""
+    """Return a log's last term and index. As in an election, the greater pair is more up to date."""
     last = entries[-1] if entries else start
     return last.term, last.index
 
@@ -260,7 +263,7 @@ def salvage(folder: Path, cluster_id: uuid.UUID, snapshots: dict[int, list[Snaps
     groups, usable, losses, closed_state = {}, {}, [], None
     for number, log in sorted(pieces.items()):
         starts = [*reversed(snapshots.get(number, [])), Snapshot(0, 0)]
-        start, entries = max(((one, log.behind(one)) for one in starts), key=lambda pair: end_of(*pair))
+        start, entries = max(((snapshot, log.behind(snapshot)) for snapshot in starts), key=lambda pair: end_of(*pair))
         usable[number] = [start] if start.index else []
         for closed, state in closed_states(folder) if number == 0 else ():
             if end_of(closed, log.behind(closed)) > end_of(start, entries):
@@ -270,14 +273,16 @@ def salvage(folder: Path, cluster_id: uuid.UUID, snapshots: dict[int, list[Snaps
             commit = min(max(log.hard.commit, start.index), last)
             hard = log.hard._replace(term=max(log.hard.term, term), commit=commit)
             groups[number] = RecoveredGroup(hard, start if start.index else None, entries)
-        known = max(log.last_index, log.hard.commit, *(one.index for group, one in named if group == number), 0)
+        known = max(
+            log.last_index, log.hard.commit, *(snapshot.index for group, snapshot in named if group == number), 0
+        )
         loss = describe_loss(start.index, last, known, may_go_on=log.may_go_on)
         losses.append(loss if len(pieces) == 1 else f"Group {number}: {loss}")
     return Remains(groups, usable, tuple(losses), is_salvaged=True, closed_state=closed_state)
 
 
 def describe_loss(start: int, last: int, known: int, *, may_go_on: bool) -> str:
-    """`start` and `last` bound what is kept. The log is known to have reached `known`."""
+    """Describe the kept data, from `start` to `last`, and the loss, given that the log had reached `known`."""
     kept = [f"the snapshot at index {start:,}"] if start else []
     kept += [f"the log up to index {last:,}"] if last > start else []
     text = f"Intact: {' and '.join(kept) or 'nothing'}. "

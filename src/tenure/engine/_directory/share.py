@@ -1,4 +1,4 @@
-"""`Share`: which of a store's groups a cluster is, where each group runs in processes of its own."""
+"""Identifies a cluster as one group of a store whose groups run in separate processes."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ SUFFIX = re.compile(r"/\d+-of-\d+$")
 
 
 class Share(NamedTuple):
-    """A group's number, from 0, and the number of groups. Both decide which keys it owns, so neither ever changes."""
+    """A group's zero-based number and the group count. They determine which keys it owns, so they never change."""
 
     group: int
     groups: int
 
     def cluster_in(self, store: str) -> str:
-        """Return the name of this group's cluster. Directories and peers know it, so they refuse another share."""
+        """Return this group's cluster name. It includes the share, so directories and peers reject a mismatch."""
         return f"{store}/{self.group}-of-{self.groups}"
 
     def __str__(self) -> str:
@@ -26,15 +26,15 @@ class Share(NamedTuple):
 
 
 def parse_share(numbers: Any) -> Share | None:
-    """Return the share in its JSON form, a pair or null. Raises `ValueError` or `TypeError` for anything else."""
+    """Parse a share from a JSON pair or null. Raises `ValueError` or `TypeError` for anything else."""
     if numbers is None:
         return None
     share = Share(*numbers)
-    if not (all(type(one) is int for one in share) and 0 <= share.group < share.groups and share.groups > 1):
+    if not (all(type(number) is int for number in share) and 0 <= share.group < share.groups and share.groups > 1):
         raise ValueError(f"{numbers!r} is not a group's number and the number of groups")
     return share
 
 
 def store_name(cluster: str) -> str:
-    """The reverse of `Share.cluster_in`."""
+    """Strip the suffix that `Share.cluster_in` adds to a store's name."""
     return SUFFIX.sub("", cluster)

@@ -1,6 +1,6 @@
 """Replaces the files of a data directory with new ones. A crash never leaves a mix that can be opened.
 
-The new files are built in a folder below the directory. The old ones are kept in another:
+The new files are built in one subdirectory, and the old ones are kept in another. The stages are:
 
     BUILT/ is being built      the directory is the old one; the next attempt starts over
     BUILT/complete             everything in it is durable; the old files move out, the identity first
@@ -42,7 +42,7 @@ def complete(folder: Path, built: str, kept: str, about: dict[str, Any]) -> None
     """Mark the new files as complete. The old ones will go to `kept`, numbered if that name is taken.
 
     Raises:
-        StorageError: it could not be made durable.
+        StorageError: the marker file could not be written or synced.
     """
     name = kept
     for number in range(2, 1 << 30):
@@ -53,22 +53,22 @@ def complete(folder: Path, built: str, kept: str, about: dict[str, Any]) -> None
 
 
 def told(folder: Path, built: str) -> dict[str, Any]:
-    """Return the `about` passed to `complete`, plus the folder of the old files under "kept"."""
+    """Return the metadata passed to `complete`, plus the folder of the old files under "kept"."""
     new = folder / built
     marker = new / MOVED if (new / MOVED).exists() else new / COMPLETE
-    found: dict[str, Any] = json.loads(marker.read_text(encoding="utf-8"))
-    return found
+    metadata: dict[str, Any] = json.loads(marker.read_text(encoding="utf-8"))
+    return metadata
 
 
 def exchange(folder: Path, built: str, goes: Callable[[str], bool] = lambda _: True) -> dict[str, Any]:
-    """Move out the old files that `goes` selects, and move the new files in. The caller holds the lock.
+    """Move out the old files that `goes` selects, and move the new files in. The caller must hold the lock.
 
     Returns the same as `told`.
     """
     new = folder / built
-    about = told(folder, built)
+    metadata = told(folder, built)
     if not (new / MOVED).exists():
-        kept = folder / about["kept"]
+        kept = folder / metadata["kept"]
         kept.mkdir(exist_ok=True)
         keep_owner(kept)
         move(folder, kept, goes, first=IDENTITY)
@@ -77,7 +77,7 @@ def exchange(folder: Path, built: str, goes: Callable[[str], bool] = lambda _: T
     move(new, folder, last=IDENTITY)
     shutil.rmtree(new)
     sync_directory(folder)
-    return about
+    return metadata
 
 
 def move(
@@ -88,7 +88,7 @@ def move(
     first: str | None = None,
     last: str | None = None,
 ) -> None:
-    """Move the files of a directory into another, durably, one of them before or after all others."""
+    """Durably move the files from `source` to `target`, starting with `first` and ending with `last`."""
     names = [one.name for one in source.iterdir() if one.is_file() and one.name not in STAY and goes(one.name)]
     for name in sorted(names, key=lambda one: (one != first, one == last, one)):
         if name == last:

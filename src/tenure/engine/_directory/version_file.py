@@ -21,7 +21,7 @@ def note_build(directory: str | os.PathLike[str], *, sync: bool) -> None:
     """Record this version in the directory. Only the process that has locked the directory may call this.
 
     Raises:
-        StorageError: it could not be made durable.
+        StorageError: the file could not be written or synced.
     """
     if written_by(directory) != __version__:
         replace_file(Path(directory) / FILE_NAME, f"{__version__}\n", sync=sync)

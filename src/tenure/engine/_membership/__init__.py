@@ -1,1 +1,1 @@
-"""Who belongs to a group: changes of the membership, its status, and the replacement of lost members."""
+"""Group membership: changes, status, and the replacement of lost members."""

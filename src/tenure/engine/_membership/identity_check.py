@@ -26,11 +26,11 @@ TURNED_AWAY = "turned_away"  # the host is running, and the reason follows short
 
 
 def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], deadline_ns: int) -> None:
-    """Check that the host at `address` may become member `id`. `pause` is the engine's.
+    """Check that the host at `address` may become member `id`, calling `pause` between polls.
 
     Raises:
-        OtherGroup: it has a group of its own.
-        InvalidArgument: it belongs to another cluster, is another member, or has another number of groups.
+        OtherGroup: the host already has its own group.
+        InvalidArgument: the host has a different cluster, member id or group count.
     """
     end_ns = monotonic_ns() + TIMEOUT_NS
     if deadline_ns >= 0:

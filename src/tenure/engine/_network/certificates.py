@@ -23,7 +23,7 @@ VERSION, UTC_TIME = 0xA0, 0x17
 
 
 def certificate_notices(member_id: int, expiries: Mapping[str, float]) -> tuple[Notice, ...]:
-    """A notice for each file whose certificate has expired, or will within WARNED_DAYS."""
+    """Return a notice for each file whose certificate has expired or expires within WARNED_DAYS."""
     now = time.time()
     return tuple(
         Notice("certificate", (member_id,), sentence(path, expiry, now))
@@ -33,7 +33,7 @@ def certificate_notices(member_id: int, expiries: Mapping[str, float]) -> tuple[
 
 
 def sentence(path: str, expiry: float, now: float) -> str:
-    """The warning for a certificate that has expired or is about to."""
+    """Format the warning for an expired or expiring certificate."""
     date = datetime.fromtimestamp(expiry, UTC).date().isoformat()
     if expiry <= now:
         return (
@@ -49,10 +49,10 @@ def sentence(path: str, expiry: float, now: float) -> str:
 
 def expiry_of(text: str) -> float | None:
     """Return the earliest expiry of the certificates in a PEM text, as Unix time, or None if there are none."""
-    import ssl  # here, so that a member without certificates starts sooner
+    import ssl  # imported lazily, so that members without certificates start faster
 
     try:
-        return min((not_after(ssl.PEM_cert_to_DER_cert(one)) for one in certificates(text)), default=None)
+        return min((not_after(ssl.PEM_cert_to_DER_cert(pem)) for pem in certificates(text)), default=None)
     except (ValueError, IndexError):  # OpenSSL accepts more than this parser; such a file gets no notice
         return None
 
@@ -67,11 +67,11 @@ def certificates(text: str) -> Iterator[str]:
 
 
 def not_after(der: bytes) -> float:
-    """The end of a certificate's validity (RFC 5280, 4.1)."""
+    """Return a certificate's expiry as Unix time (RFC 5280, 4.1)."""
     _, certificate, _ = element(der, 0)
     _, body, _ = element(certificate, 0)
     at = 0
-    skipped = 4 if body[0] == VERSION else 3  # version, serial number, algorithm, issuer: the first may be left out
+    skipped = 4 if body[0] == VERSION else 3  # version (optional), serial number, algorithm, issuer
     for _ in range(skipped):
         _, _, at = element(body, at)
     _, validity, _ = element(body, at)
@@ -84,7 +84,7 @@ def not_after(der: bytes) -> float:
 
 
 def element(der: bytes, at: int) -> tuple[int, bytes, int]:
-    """The element that begins at `at`: its tag, its content, and where the next one begins."""
+    """Parse the DER element at offset `at`. Returns its tag, its content and the next offset."""
     tag, length = der[at], der[at + 1]
     at += 2
     if length & 0x80:

@@ -1,6 +1,6 @@
 """Front ends: compiled servers that run on a host's loop.
 
-They are passed to an engine, which knows no protocol itself.
+An engine implements no client protocol itself; front ends are passed to it.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ __all__ = ["FrontEndFactory", "HostFacts"]
 
 
 class HostFacts(NamedTuple):
-    """What a front end learns about the host that is being opened."""
+    """Information for a front end about the host that is being opened."""
 
     state_machine: object
     config: Config
@@ -27,8 +27,8 @@ class HostFacts(NamedTuple):
     member_id: int
     host: str  # where other members reach this one
     tls: SecureContext | None  # for clients
-    other_groups: tuple[KeyValueMachine, ...] = ()  # the machines behind the first
+    other_groups: tuple[KeyValueMachine, ...] = ()  # the state machines of all groups but the first
 
 
-# Called once, before the directory is touched. None: there is nothing to serve.
+# Called once, before the directory is touched. Returns None if there is nothing to serve.
 FrontEndFactory: TypeAlias = "Callable[[HostFacts], FrontEnd | None]"

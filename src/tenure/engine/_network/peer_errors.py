@@ -1,4 +1,4 @@
-"""Why a member cannot reach a peer, in words. The keys are the values of `PeerInfo.trouble`."""
+"""Descriptions of why a peer is unreachable, keyed by `PeerInfo.trouble`."""
 
 __all__ = ["PEER_ERRORS"]
 

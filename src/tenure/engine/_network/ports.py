@@ -14,22 +14,23 @@ if TYPE_CHECKING:
 
 __all__ = ["free_ports", "reserved_ports"]
 
-PORTS = range(20_000, 32_768)  # below those that Linux gives to outgoing connections while a member is down
+# Below Linux's ephemeral range, so outgoing connections cannot take a stopped member's port.
+PORTS = range(20_000, 32_768)
 MAX_TRIES = 1000
 
 
 @contextmanager
 def reserved_ports(count: int) -> Iterator[list[int]]:
-    """Yield free ports, which no other process of tenure chooses until the block ends.
+    """Reserve and yield free ports. No other tenure process picks them until the block exits.
 
-    Each port has a socket that is bound but does not listen. A server that sets SO_REUSEADDR, as members do, can listen
-    beside it. So the port stays reserved before the server starts, and while the server is down.
+    Each port has a socket that is bound but does not listen. A server that sets SO_REUSEADDR, as members do, can still
+    listen on it. So the port stays reserved before the server starts, and while the server is down.
 
     Raises:
         AddressUnavailable: too few ports are free.
     """
     ports: list[int] = []
-    # A generator of its own, since processes with the same seed would try the same ports.
+    # Avoid the global generator: processes with the same seed would try the same ports.
     candidates = random.Random().sample(PORTS, min(len(PORTS), MAX_TRIES))
     with ExitStack() as sockets:
         while len(ports) < count:

@@ -1,4 +1,4 @@
-"""The front end for Redis clients: its arguments, and what an engine reports about it."""
+"""Configures the Redis front end and exposes its address and counters."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ MAX_IO_THREADS = 64
 
 
 class RedisEndpoints(NamedTuple):
-    """Where Redis clients reach a member, and where it listens for them: host and port."""
+    """A member's advertised and listen addresses for Redis clients, each as `(host, port)`."""
 
     reached: tuple[str, int]
     listen: tuple[str, int]
 
 
 def redis_endpoints(address: str | None, listen: str | None, peer_host: str) -> RedisEndpoints | None:
-    """A member that listens on all addresses is reached on the host where its peers reach it."""
+    """Work out the Redis addresses. With only a wildcard address, `peer_host` is advertised."""
     if address is not None and listen is not None:
         return RedisEndpoints(parse_dial_address("redis", address), resolve_listen_address("redis_listen", listen))
     only = listen if address is None else address
@@ -46,10 +46,10 @@ def redis_endpoints(address: str | None, listen: str | None, peer_host: str) -> 
 
 
 class RedisClients:
-    """A `FrontEndFactory`. `NativeEngine` and `ShareEngine` document the arguments.
+    """The `FrontEndFactory` for Redis. See `NativeEngine` and `ShareEngine` for the arguments.
 
     Attributes:
-        place, front: None without an address, and before the factory was called.
+        endpoints, front: None until the factory is called, or if no address is configured.
     """
 
     def __init__(
@@ -73,7 +73,7 @@ class RedisClients:
         self.front: RedisFrontEnd | None = None
 
     def __call__(self, facts: HostFacts) -> RedisFrontEnd | None:
-        """Make the front end, if there is an address for it."""
+        """Create the front end, or return None if no address is configured."""
         self.endpoints = endpoints = redis_endpoints(*self._addresses, facts.host)
         if endpoints is None:
             return None
@@ -108,13 +108,13 @@ class RedisClients:
             share=self._share,
             other_groups=facts.other_groups,
             stranded_after_ns=2 * config.election_ticks * config.tick_ns,
-            # The last writes of a pipeline need the rest of a short timeout, or their outcome would be unknown.
+            # Leave half of a short shutdown timeout for a pipeline's last writes, or their outcome would be unknown.
             stop_grace_ns=min(DEFAULTS["stop_grace_ns"], config.options()["shutdown_limit_ns"] // 2),
         )
         return self.front
 
     def explain(self, diagnosis: Callable[[], str], has_leader: bool) -> None:
-        """Let INFO say why no leader is known. `tenure.connect` puts that into its timeouts."""
+        """Report in INFO why no leader is known. `tenure.connect` adds the reason to its timeout errors."""
         if self.front is not None:
             text = "" if has_leader else " ".join(diagnosis().removeprefix("; ").split())
             self.front.set_obstacle(text.encode(errors="replace"))
@@ -127,7 +127,7 @@ class RedisProperties:
 
     @property
     def redis_address(self) -> str | None:
-        """Where Redis clients reach this member, with the actual port; None if it serves none."""
+        """The address for Redis clients, with the actual port, or None if this member does not serve them."""
         if self._redis.endpoints is None or self._redis.front is None:
             return None
         host, port = self._redis.endpoints.reached
@@ -135,10 +135,10 @@ class RedisProperties:
 
     @property
     def redis_counters(self) -> Mapping[str, int]:
-        """The counters of the Redis front end, by name; empty without one."""
+        """The Redis front end's counters by name. Empty if this member does not serve Redis clients."""
         return MappingProxyType({} if self._redis.front is None else self._redis.front.gauges())
 
     @property
     def redis_threads(self) -> Sequence[Mapping[str, int]]:
-        """The load of each of the `io_threads`: its clients, commands, lease hits, passes and busy nanoseconds."""
+        """Counters for each I/O thread: clients, commands, lease hits, loop iterations and busy nanoseconds."""
         return () if self._redis.front is None else tuple(map(MappingProxyType, self._redis.front.threads()))

@@ -1,1 +1,1 @@
-"""A running engine: its calls, its threads, its warnings and its end."""
+"""The internals of a running engine: calls, threads, warnings and shutdown."""

@@ -42,19 +42,19 @@ __all__ = ["ApplyPump"]
 
 logger = get_logger("tenure.engine")
 
-ENTRY_NORMAL, ENTRY_HOST = 0, 4  # of `_raft/types.pxd`
-HASH_EVERY = 4096  # entries; the same on all members, so that they have something to compare
-# The delay between stopping reads and rolling back, so that readers without the lock can finish. Only a handwritten
-# machine has such readers.
+ENTRY_NORMAL, ENTRY_HOST = 0, 4  # see `_raft/types.pxd`
+HASH_EVERY = 4096  # in entries; must be equal on all members, so that they hash at the same indexes
+# The delay between stopping reads and rolling back, so that readers without the lock can finish. Only a custom
+# `StateMachine` has such readers.
 GRACE_S = 0.1
-MARK_EVERY_S = 0.4  # a wait for work may also end early, under load
+MARK_EVERY_S = 0.4  # throttles `store_passed`, since a wait for work can return early under load
 
 
 class ApplyPump:
     """Feeds a Python state machine, and takes its snapshots.
 
     Attributes:
-        closed_index: the last index of the closing snapshot that was loaded; 0 without one.
+        closed_index: the last index of the loaded closing snapshot, or 0 if none was loaded.
     """
 
     def __init__(
@@ -86,9 +86,8 @@ class ApplyPump:
         self._hashed = max(self._applied, self.closed_index)
         self._next_mark_s = 0.0
         self._limit_ns = round(config.apply_limit_s * 1e9)
-        self._singly_to = (
-            config.skip_failing_up_to
-        )  # commands up to here are applied one by one, to find one that raises
+        # Commands up to this index are applied one at a time, to find the one that raises.
+        self._singly_to = config.skip_failing_up_to
 
     @property
     def position(self) -> tuple[int, int]:
@@ -96,7 +95,7 @@ class ApplyPump:
         return self._applied, self._term
 
     def run(self) -> None:
-        """The body of the thread."""
+        """Run the apply loop until the engine stops."""
         self._guard.begin_applying()
         while not self._lifecycle.stopped:
             try:
@@ -112,7 +111,7 @@ class ApplyPump:
         self._guard.end_applying()
 
     def _rest(self) -> None:
-        """The wait for work has ended without any."""
+        """Do the housekeeping when there is nothing to apply."""
         self._hash(self._applied)
         self._guard.rest()
         if monotonic_s() >= self._next_mark_s and not self._lifecycle.closing.is_set():
@@ -133,15 +132,15 @@ class ApplyPump:
     # ------------------------------------------------------------------------------------------------------ commands
 
     def _groups(self, entries: Sequence[Entry]) -> Iterator[list[Command]]:
-        """Split entries into batches for `apply`, without the core's own, skipped and already included ones."""
+        """Batch the commands for `apply`, omitting internal entries, skipped ones and those in the closing snapshot."""
         group: list[Command] = []
         for index, term, kind, data in entries:
             if kind != ENTRY_NORMAL or data is None or index <= self.closed_index:
                 if kind == ENTRY_HOST and data is not None:
                     self._history.see_host_entry(term, data)
                 continue
-            most = 1 if index <= self._singly_to else self._machine.max_batch
-            if group and (len(group) >= most or (index - 1) // HASH_EVERY != (group[-1].index - 1) // HASH_EVERY):
+            max_batch = 1 if index <= self._singly_to else self._machine.max_batch
+            if group and (len(group) >= max_batch or (index - 1) // HASH_EVERY != (group[-1].index - 1) // HASH_EVERY):
                 yield group
                 group = []
             group.append(Command(index, term, data))
@@ -149,7 +148,7 @@ class ApplyPump:
             yield group
 
     def _apply(self, entries: Sequence[Entry]) -> bool:
-        """Returns False if the engine stopped while a reader held the machine."""
+        """Apply committed entries. Returns False if the engine stopped while a reader held the lock."""
         first, last = entries[0][0], entries[-1][0]
         results: list[object] = [None] * len(entries)
         if first <= (failed := self._rollbacks.undecided_index) <= last and entries[failed - first][3] is None:
@@ -163,7 +162,7 @@ class ApplyPump:
                 return False
             try:
                 answers = self._call(group)
-            except BaseException as error:  # noqa: BLE001 - a command that makes it exit would end all members
+            except BaseException as error:  # noqa: BLE001 - a command that calls exit() would stop every member
                 if begin > first:
                     self._edge.applied(begin - 1, results[: begin - first])
                 self._raised(group, error)
@@ -174,10 +173,10 @@ class ApplyPump:
         return True
 
     def _apply_calls(self, machine: ObjectMachine, entries: Sequence[Entry], results: list[object]) -> bool:
-        """Apply the calls of a replicated object one by one, and put their answers into `results`.
+        """Apply a replicated object's calls one by one, and store their return values in `results`.
 
-        Returns False if the engine stopped while a reader held the object. All steps are in one loop, because calling a
-        helper for each entry would cost more than a small command does.
+        Returns False if the engine stopped while a reader held the lock. The loop is inlined because calling a helper
+        for each entry would cost more than a small command does.
         """
         edge, guard, history, readers = self._edge, self._guard, self._history, self._guard.waiting
         first, begin_call, limit_ns, next_hash_index = entries[0][0], edge.begin_call, self._limit_ns, 0
@@ -213,7 +212,7 @@ class ApplyPump:
         return True
 
     def _replay(self, machine: ObjectMachine, index: int, data: bytes) -> bytes | None:
-        """Apply a command while a closing snapshot has given way to a replay. Load it if the replay goes wrong."""
+        """Replay a command that an incomplete closing snapshot covers. If that fails, load the snapshot after all."""
         fallback = self._start.fallback
         if fallback is None or index > fallback.closed.last_index:
             return machine.apply_one(index, data)
@@ -227,7 +226,7 @@ class ApplyPump:
                 summary_of(error),
                 extra={"event": "closing_snapshot_incomplete", "member": self._member, "index": index},
             )
-        self._edge.end_call()  # a large state may take longer to load than a command may run
+        self._edge.end_call()  # loading a large state may exceed the time limit for a command
         self._machine.restore(fallback.closed.read())
         self._start = self._start._replace(closed=fallback.closed, fallback=None)
         self._hashed = self.closed_index = fallback.closed.last_index
@@ -235,7 +234,7 @@ class ApplyPump:
 
     def _finish(self, entries: Sequence[Entry], results: list[object]) -> None:
         self._applied, self._term = entries[-1][:2]
-        self._guard.unlock(self._applied)  # first, so that a caller that has its answer does not wait to read
+        self._guard.unlock(self._applied)  # before replying, so that the caller can read without waiting
         self._edge.applied(self._applied, results)
 
     def _call(self, group: list[Command]) -> Sequence[object]:
@@ -245,7 +244,7 @@ class ApplyPump:
         except WrongAnswer as error:
             if self._machine.dumps:
                 raise
-            # This machine cannot roll back, but its state is whole. So only the answer is lost.
+            # This machine cannot roll back, but its state is consistent, so only the result is lost.
             logger.error("member %d: %s.%s, at index %d", self._member, self._machine.name, error, group[0].index)
             return error.answers
         finally:
@@ -281,7 +280,7 @@ class ApplyPump:
         wants_snapshot = self._object is not None and self._rollbacks.wants_snapshot(self._snapshots.cost_s)
         self._edge.went_wrong(index, is_from_environment(error), wants_snapshot)
 
-    # ------------------------------------------------------------------------------------------------------ the state
+    # -------------------------------------------------------------------------------------------- hashing and restoring
 
     def _hash(self, index: int) -> None:
         """Report the machine's state hash for `index`, unless it was already reported."""
@@ -289,14 +288,14 @@ class ApplyPump:
             return
         self._hashed = index
         try:
-            said = self._machine.state_hash()
+            state_hash = self._machine.state_hash()
         except BaseException:
             logger.exception(
                 "%s.state_hash failed: this member's state is no longer compared with the others", self._machine.name
             )
             self._machine.hashes = False
             return
-        self._edge.hashed(index, int.from_bytes(said[:8], "little"))
+        self._edge.hashed(index, int.from_bytes(state_hash[:8], "little"))
 
     def _restore(self, index: int, term: int, back: bool) -> bool:
         if back and self._object is None:
@@ -320,7 +319,7 @@ class ApplyPump:
         return True
 
     def _pieces(self, index: int, term: int) -> Iterable[bytes]:
-        """A rollback must not run the calls of the closing snapshot again either."""
+        """Return the chunks to restore. A newer closing snapshot takes precedence, so its calls are not replayed."""
         if self._start.closed is not None and index < self.closed_index:
             return self._start.closed.read()
         return self._edge.pieces(index, term) if index else iter(self._start.initial)
@@ -332,7 +331,7 @@ class ApplyPump:
 
 
 def told(answer: object) -> object:
-    """Convert an answer to the form that the host expects."""
+    """Convert a command's result to the form that the host expects."""
     if isinstance(answer, Refused):
         return (refusal_to_bytes(answer),)
-    return NotImplemented if isinstance(answer, tuple) else answer  # the host takes a tuple for a refusal
+    return NotImplemented if isinstance(answer, tuple) else answer  # to the host, a tuple means a refusal

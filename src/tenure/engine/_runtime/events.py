@@ -1,7 +1,7 @@
 """The Python thread that handles a host's events. `applying.py` has the thread for Python state machines.
 
-The host never calls into Python, so this thread pulls. It ends soon after the host stops, and refers to the host but
-not to the engine. Exceptions from callbacks are logged and dropped.
+The host never calls into Python, so this thread fetches the events. It exits soon after the host stops, and holds no
+reference to the engine. Exceptions from callbacks are logged and dropped.
 """
 
 from __future__ import annotations
@@ -51,12 +51,12 @@ __all__ = [
 
 logger = get_logger("tenure.engine")
 
-# Event kinds of `_host/state/member_state.pxd`, roles of `_raft/types.pxd`.
+# The event kinds match `_host/state/member_state.pxd`, and the roles match `_raft/types.pxd`.
 EVENT_ROLE, EVENT_LEADER_LOST, EVENT_FAILED, EVENT_STALLED, EVENT_MEMBERS, EVENT_MEMBERSHIP_STATUS = 1, 2, 3, 4, 5, 6
 EVENT_SLOW_DISK, EVENT_HUNG_APPLY, EVENT_SILENT_PEER, EVENT_BACKLOG = 7, 8, 9, 10
 ROLES = (State.FOLLOWER, State.PRE_CANDIDATE, State.CANDIDATE, State.LEADER)
 
-SLICE_NS = 500_000_000  # how often an idle thread checks whether it should end
+SLICE_NS = 500_000_000  # how often an idle thread checks whether to exit
 CLOSING_SLICE_NS = 10_000_000
 
 
@@ -76,7 +76,7 @@ def slice_end_ns(lifecycle: Lifecycle) -> int:
 
 
 def hang_notices(member: int, index: int) -> tuple[Notice, ...]:
-    """Return the notice of a member whose `apply` hangs at `index`; none if that is 0."""
+    """Return a notice that `apply` is stuck at `index`, or no notice if `index` is 0."""
     message = (
         f"member {member} applies nothing, since its state machine has been busy with the command at index {index} for "
         "longer than apply_limit_s; a leader hands over if it can. Restart the member if the call is blocked, or raise "
@@ -89,7 +89,7 @@ class Leadership:
     """Logs one member's events, and runs the registered callbacks in order when it loses leadership.
 
     Attributes:
-        watch: reports gains as well as losses.
+        watch: reports both gains and losses of leadership.
     """
 
     def __init__(
@@ -170,7 +170,7 @@ class Leadership:
                 "member %d: nothing has arrived from member %d for six seconds, so both connections are replaced; if "
                 "that member runs, check the network and any proxy between them",
                 member,
-                leader,  # this event has the peer in that field
+                leader,  # for this event, the field holds the peer's id
                 extra={"event": "silent_peer", "member": member, "peer": leader},
             )
         self._follow(kind, code)
@@ -179,26 +179,26 @@ class Leadership:
         member, index = self._core.member_id, self._core.gauges()["hung_index"]
         before, self._hung_index = self._hung_index, index
         if index and index != before:
-            about = {"event": "hung_apply", "member": member, "index": index}
-            logger.error("%s", hang_notices(member, index)[0].message, extra=about)
+            extra = {"event": "hung_apply", "member": member, "index": index}
+            logger.error("%s", hang_notices(member, index)[0].message, extra=extra)
         elif not index:
-            about = {"event": "apply_returned", "member": member}
-            logger.warning("member %d: the call of apply that exceeded apply_limit_s has returned", member, extra=about)
+            extra = {"event": "apply_returned", "member": member}
+            logger.warning("member %d: the call of apply that exceeded apply_limit_s has returned", member, extra=extra)
 
     def _failed(self, code: int) -> None:
         failure = failure_name(code)
         if failure is None:
             return
         member = self._core.member_id
-        because = describe_failed_file(self._core.failed_file())
+        details = describe_failed_file(self._core.failed_file())
         if explain := EXPLAINED.get(code):
-            because = f" ({explain(self._core.gauges())})"
+            details = f" ({explain(self._core.gauges())})"
         logger.error(
             "member %d%s has failed: %s%s",
             member,
             self._of_group,
             failure,
-            because,
+            details,
             extra={"event": "failed", "member": member, "cause": failure, "group": self._group},
         )
 
@@ -212,20 +212,20 @@ class Leadership:
             return
         self._seen = (state, term, leader)
         member = self._core.member_id
-        about = {"event": "role", "member": member, "state": str(state), "term": term, "leader": leader}
+        extra = {"event": "role", "member": member, "state": str(state), "term": term, "leader": leader}
         logger.log(
-            logging.DEBUG if self._group else logging.INFO,  # there may be hundreds
+            logging.DEBUG if self._group else logging.INFO,  # a host can have hundreds of groups
             "member %d%s is %s in term %d, leader %s",
             member,
             self._of_group,
             state,
             term,
             leader or "unknown",
-            extra=about | {"group": self._group},
+            extra=extra | {"group": self._group},
         )
 
     def lose(self) -> None:
-        """Calls the registered callbacks, if this member led."""
+        """Run the leadership loss callbacks, if this member was the leader."""
         if not self._led_term:
             return
         term, self._led_term = self._led_term, 0
@@ -253,7 +253,7 @@ class Leadership:
 
 
 class EventPump(Leadership):
-    """Reads a host's events and dispatches each to its group. It handles those of the first group itself."""
+    """Reads a host's events and dispatches them by group. Also serves as the first group's handler."""
 
     def __init__(
         self,
@@ -265,10 +265,9 @@ class EventPump(Leadership):
         explain: Callable[[bool], None] = lambda has_leader: None,
         check: Callable[[], None] = lambda: None,
     ) -> None:
-        """`other_groups` has the handlers of the groups after the first, in order.
+        """Create the pump. `other_groups` lists the handlers for all groups but the first, in order.
 
-        `explain` is told whether a leader is known, whenever no event has come for half a second.
-        `check` is called then, too.
+        After half a second without events, it calls `check()` and `explain(has_leader)`.
         """
         super().__init__(core, lifecycle, follow)
         self._host = core
@@ -278,13 +277,13 @@ class EventPump(Leadership):
         self._check = check
 
     def run(self) -> None:
-        """The body of the thread."""
+        """Dispatch events until the host stops."""
         while True:
-            last_round = self._lifecycle.stopped  # read first: everything that was queued before is seen below
+            last_round = self._lifecycle.stopped  # read before draining, so that no queued event is missed
             while (event := self._host.next_event(0 if last_round else slice_end_ns(self._lifecycle))) is not None:
-                *what, group = event
+                *fields, group = event
                 try:
-                    self._groups[group].handle(*what)
+                    self._groups[group].handle(*fields)
                 except Exception:
                     logger.exception("an event could not be handled")
             self._memory_monitor.check()
@@ -294,12 +293,12 @@ class EventPump(Leadership):
                 self._explain(self._seen[2] != 0)
             if last_round:
                 break
-        for one in self._groups:  # a forced stop sends no event for the loss of leadership
-            one.lose()
+        for handler in self._groups:  # a forced stop sends no event for the loss of leadership
+            handler.lose()
 
 
 def cause_of_stall() -> str:
-    """The log also waits while it cannot open its next file."""
+    """Describe why the log is stalled: no file descriptor is free, or the disk is not responding."""
     try:
         os.close(os.open(os.devnull, os.O_RDONLY))
     except OSError as error:

@@ -1,13 +1,14 @@
-"""`Reach`: the code that a state machine can run, and a fingerprint of it.
+"""Finds the code that a state machine can run, and computes its fingerprint.
 
-The walk begins at the class and its bases. It follows what functions name, as far as that lies in the user's modules:
-functions, classes, modules and constants. Of other modules it takes only names. A constant is an immutable value, or a
-container whose name is in capitals; a name that the code assigns to is none.
+The walk starts at the class and its bases. It follows references to functions, classes, modules and constants within
+the user's modules. From other modules it records only names. A constant is an immutable value or a container with an
+uppercase name, unless the code assigns to that name.
 
-Local class attributes are walked last. They count for the fingerprint, but what only they reach is no state.
+Local class attributes are walked last. They affect the fingerprint, but anything reachable only through them is not
+treated as state.
 
-Equal code has the same fingerprint in every process of one version of Python, whatever its file names and line numbers.
-The walk runs no code of the user: it reads dictionaries, and tests exact types, since a lazy proxy answers for another
+Under one Python version, identical code has the same fingerprint in every process, regardless of file names and line
+numbers. The walk runs no user code: it reads dictionaries and tests exact types, since a lazy proxy can pose as another
 class.
 """
 
@@ -36,7 +37,7 @@ SCALARS = frozenset(
     {type(None), bool, int, float, complex, str, bytes, range, decimal.Decimal, fractions.Fraction, re.Pattern}
     | {datetime.date, datetime.timedelta}
 )
-MAX_ITEMS = 1000  # of one container; a larger one is data, and only its size counts
+MAX_ITEMS = 1000  # a larger container is treated as data, and only its size is hashed
 MAX_DEPTH = 4
 STORES = frozenset({"STORE_ATTR", "DELETE_ATTR", "STORE_GLOBAL"})
 TELLING_OPCODES = frozenset(dis.opmap[name] for name in (*STORES, "IMPORT_NAME"))
@@ -53,17 +54,17 @@ WRAPPERS: Mapping[type, tuple[str, ...]] = {
     type(functools.cache(len)): ("__wrapped__",),
 }
 
-# A constant may be changed after all. Members that this process opens later must still get the same fingerprint.
+# Remember each constant as first seen, so that members opened later get the same fingerprint even if it is mutated.
 first_descriptions: dict[int, tuple[object, str]] = {}
 
 
 def is_special(name: str) -> bool:
-    """Whether Python or its library keeps this attribute of a class."""
+    """Whether `name` is a class attribute that Python or the standard library manages."""
     return name.startswith("_abc_") or (name.startswith("_") and name.endswith("_"))
 
 
 def is_users(module_name: object, root: type) -> bool:
-    """Whether a module is neither of a library nor of Python. The package of the class `root` may be installed."""
+    """Whether a module is user code rather than a library. The package of `root` counts even if it is installed."""
     package = str(module_name).partition(".")[0]
     if package in ("tenure", root.__module__.partition(".")[0]):
         return package != "tenure"
@@ -72,7 +73,7 @@ def is_users(module_name: object, root: type) -> bool:
 
 
 def counter_of(value: Any) -> object:
-    """Return the `itertools.count` that a value is, or whose `__next__` it is; otherwise None."""
+    """Return the counter if `value` is an `itertools.count` or its bound `__next__`, otherwise None."""
     counter = value.__self__ if type(value) is types.MethodWrapperType else value
     return counter if type(counter) is itertools.count else None
 
@@ -85,27 +86,27 @@ def nested(code: types.CodeType) -> Iterator[types.CodeType]:
 
 
 class Reach:
-    """The result of one walk.
+    """The code and data that are reachable from a state machine.
 
     Attributes:
-        fingerprint: 64 bits, never 0.
+        fingerprint: a nonzero 64-bit hash of the code.
         classes: the user's classes that were reached.
         assigned: the names of the attributes and globals that the code assigns to or deletes.
-        counters: the globals in which the code counts, each as its module and its name.
-        containers: the dictionaries, lists and sets among the globals that it uses, likewise.
+        counters: the globals that the code uses as counters, as (module, name) pairs.
+        containers: the global dicts, lists and sets that the code uses, in the same form.
         sentinels: the names of the constants that are a bare `object()`.
         assigns_by_text: whether the code calls `setattr` or `delattr`, so that `assigned` is incomplete.
     """
 
     def __init__(self, machine: object, local_names: Callable[[type], frozenset[str]] = lambda _: frozenset()) -> None:
-        """`local_names` returns the attributes of a class that are no state."""
+        """Walk the code of `machine`. `local_names` returns the class attributes that are excluded from the state."""
         self._root = root = type(machine)
         self._local_names = local_names
         self._local_steps: list[Callable[[], None]] = []
         self._seen: dict[int, object] = {}
         self._pending: list[Any] = []
         self._facts: set[str] = set()
-        self._constants: set[tuple[str, str]] = set()  # the name, and the fact
+        self._constants: set[tuple[str, str]] = set()  # (name, fact) pairs
         self.classes: list[type] = []
         self.assigned: set[str] = set()
         self.counters: set[tuple[types.ModuleType, str]] = set()
@@ -114,16 +115,22 @@ class Reach:
         self.assigns_by_text = False
         for base in root.__mro__[:-1]:
             self._follow(base)
-        for name, value in dict(getattr(machine, "__dict__", {})).items():  # collaborators that it was given
+        for name, value in dict(getattr(machine, "__dict__", {})).items():  # instance attributes can hold code too
             self._bind("self", name, value, reads_constants=False)
         self._walk()
-        found = list(self.classes), set(self.assigned), set(self.counters), set(self.containers), self.assigns_by_text
+        state_reach = (
+            list(self.classes),
+            set(self.assigned),
+            set(self.counters),
+            set(self.containers),
+            self.assigns_by_text,
+        )
         while self._local_steps:
             self._local_steps.pop()()
             self._walk()
         facts = self._facts.union(fact for name, fact in self._constants if name not in self.assigned)
         self.fingerprint = int(digest("\n".join(sorted(facts))), 16) or 1
-        self.classes, self.assigned, self.counters, self.containers, self.assigns_by_text = found
+        self.classes, self.assigned, self.counters, self.containers, self.assigns_by_text = state_reach
 
     def _walk(self) -> None:
         while self._pending:
@@ -150,21 +157,22 @@ class Reach:
         for name, value in dict(vars(cls)).items():
             reads_constants = is_own and not is_special(name)
             bind = functools.partial(self._bind, cls.__qualname__, name, value, reads_constants=reads_constants)
-            if name in local or (local and name.startswith("__annotat")):  # its name depends on the version of Python
+            # The exact name varies between Python versions.
+            if name in local or (local and name.startswith("__annotat")):
                 self._local_steps.append(bind)
             elif name != "__hash__":  # attrs compiles a number into it that differs between processes
                 bind()
         if issubclass(cls, enum.Enum):
-            self._facts.add(f"{cls.__qualname__}={[self._text(one._value_) for one in cls.__members__.values()]}")
+            self._facts.add(f"{cls.__qualname__}={[self._text(member._value_) for member in cls.__members__.values()]}")
 
     def _walk_function(self, function: types.FunctionType) -> None:
         scope, module = function.__qualname__, function.__globals__
         is_own = self._is_users(module.get("__name__"))
-        # The machine's own constructor only makes the initial state, which may well differ between members.
+        # The machine's constructor only builds the initial state, which may differ between members.
         reads_constants = is_own and all(vars(base).get("__init__") is not function for base in self._root.__mro__)
         cells = dict(zip(function.__code__.co_freevars, function.__closure__ or (), strict=True))
         for name, cell in cells.items():
-            with contextlib.suppress(ValueError):  # it is empty
+            with contextlib.suppress(ValueError):  # an empty cell
                 self._bind(scope, name, cell.cell_contents, reads_constants=reads_constants)
         self._bind(scope, "__wrapped__", vars(function).get("__wrapped__"), reads_constants=False)
         if not is_own:
@@ -184,7 +192,7 @@ class Reach:
             for step in dis.get_instructions(code)
         ]
         self.assigned.update(step.argval for step in steps if step.opname in STORES)
-        # `names` has attributes, too, and `order.member` must not count as the script's variable `member`.
+        # `names` includes attribute names, and `order.member` must not count as a use of the global `member`.
         loaded = known - data.difference(step.argval for step in steps if step.opname in GLOBAL_LOADS)
         if type(home := sys.modules.get(module.get("__name__", ""))) is types.ModuleType:
             stored = {step.argval for step in steps if step.opname == "STORE_GLOBAL"}
@@ -194,12 +202,12 @@ class Reach:
                 elif issubclass(type(module[name]), dict | list | set):
                     self.containers.add((home, name))
         namespaces = [{name: module[name] for name in loaded}, *map(vars, self._imports(steps, module))]
-        for namespace in namespaces:  # it grows by the modules that the function names
+        for namespace in namespaces:  # the list grows as referenced modules are found
             for name in names.intersection(namespace):
                 value = namespace[name]
                 if type(value) is not types.ModuleType:
                     self._bind(scope, name, value, reads_constants=reads_constants and not is_special(name))
-                elif self._is_users(value.__name__) and all(vars(value) is not one for one in namespaces):
+                elif self._is_users(value.__name__) and all(vars(value) is not seen for seen in namespaces):
                     namespaces.append(vars(value))
 
     def _imports(self, steps: list[dis.Instruction], namespace: Mapping[str, object]) -> Iterator[types.ModuleType]:
@@ -213,22 +221,22 @@ class Reach:
     def _follow_annotations(
         self, annotated: Any, namespace: Mapping[str, object], left_out: frozenset[str] = frozenset()
     ) -> None:
-        """The classes of a command's arguments may be named nowhere else."""
+        """Follow the classes in annotations, which may be the only mention of a command's argument types."""
         try:
-            pending = [one for name, one in annotated.__annotations__.items() if name not in left_out]
-        except (AttributeError, NameError):  # from Python 3.14 on, this evaluates them
+            pending = [annotation for name, annotation in annotated.__annotations__.items() if name not in left_out]
+        except (AttributeError, NameError):  # since Python 3.14, reading annotations evaluates them
             return
-        for one in pending:
-            if type(one) is str:
-                for name in re.findall(r"\w+", one):
+        for annotation in pending:
+            if type(annotation) is str:
+                for name in re.findall(r"\w+", annotation):
                     self._code_of(namespace.get(name))
-            elif issubclass(type(one), type):
-                self._code_of(one)
-            elif type(one).__module__ in ("types", "typing"):
-                pending.extend(getattr(one, "__args__", ()))
+            elif issubclass(type(annotation), type):
+                self._code_of(annotation)
+            elif type(annotation).__module__ in ("types", "typing"):
+                pending.extend(getattr(annotation, "__args__", ()))
 
     def _bind(self, scope: str, name: str, value: object, *, reads_constants: bool) -> None:
-        """Record what a name means."""
+        """Record the code or constant that `name` is bound to."""
         if (code := self._code_of(value)) is not None:
             self._facts.add(f"{scope}.{name}={code}")
         if not reads_constants:
@@ -242,7 +250,7 @@ class Reach:
             self.sentinels.add(name)
 
     def _code_of(self, value: Any, depth: int = 0) -> str | None:
-        """Follow the code that a value stands for, and describe it. None if it is only data."""
+        """Follow the code that `value` refers to, and describe it. Returns None for plain data."""
         kind = type(value)
         if kind is types.FunctionType:
             self._follow(value)
@@ -260,17 +268,19 @@ class Reach:
             parts = list(value if kind in (list, tuple) else value.values())
         elif kind not in SCALARS and self._is_users(kind.__module__):
             self._follow(kind)
-        found = [code for part in parts if depth < MAX_DEPTH and (code := self._code_of(part, depth + 1)) is not None]
-        return digest(repr(found)) if found else None
+        descriptions = [
+            code for part in parts if depth < MAX_DEPTH and (code := self._code_of(part, depth + 1)) is not None
+        ]
+        return digest(repr(descriptions)) if descriptions else None
 
     def _text(self, value: Any, depth: int = 0, *, is_constant: bool = False) -> str:
-        """Describe a constant. Mutable containers count only within one whose name says that it is constant."""
+        """Describe a constant. The contents of mutable containers are included only if `is_constant` is set."""
         kind = type(value)
         if kind in SCALARS:
             return hex(value) if kind is int else repr(value)
         if kind is types.CodeType:
             shape = (value.co_argcount, value.co_kwonlyargcount, value.co_varnames, value.co_freevars, value.co_names)
-            constants = [self._text(one) for one in value.co_consts]
+            constants = [self._text(constant) for constant in value.co_consts]
             return digest(repr((value.co_code, value.co_exceptiontable, shape, constants)))
         if issubclass(kind, enum.Enum):
             return f"{kind.__qualname__}.{value._name_}"

@@ -1,8 +1,8 @@
 """Reports a store that has reached its limit, or is about to: once in the log, and as a notice while it lasts.
 
-A transaction that would pass the limit is undone as a whole. So a store may refuse every write and still stay just
-below its limit, and the report begins a little earlier. What eviction could free does not count, since a
-cache is always full.
+A transaction that would exceed the limit is rolled back entirely. A store can therefore reject every write while
+staying just below its limit, so reporting starts slightly earlier. Evictable data does not count, since a cache is
+always full.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ __all__: list[str] = []
 
 logger = get_logger("tenure.engine")
 
-FULL = 0.95  # of the limit
-CALM = 0.9  # the log reports a full store again only after its use has dropped below this share
+FULL = 0.95  # the fraction of the limit at which a store counts as full
+CALM = 0.9  # warn again only after usage has dropped below this fraction
 
 
 class StoreUse(NamedTuple):
-    """The memory of one group's store. `is_set`: the limit is `max_memory_bytes`, and not that of its addresses."""
+    """A store's memory usage. `is_set` is true if `max_memory_bytes` is the limit, rather than the address space."""
 
     group: int
     used_bytes: int
@@ -36,11 +36,11 @@ class StoreUse(NamedTuple):
 
     @property
     def share(self) -> float:
-        """How much of the limit is used by what cannot be evicted."""
+        """The fraction of the limit taken by data that cannot be evicted."""
         return (self.used_bytes - self.evictable_bytes) / self.limit_bytes
 
     def explained(self, member_id: int) -> str:
-        """What a full store means, and the remedy."""
+        """Format the warning for a full store."""
         of_group = f" in group {self.group}" if self.group else ""
         limit, remedy = "that its addresses can hold", "spread them over more groups"
         if self.is_set:
@@ -52,7 +52,7 @@ class StoreUse(NamedTuple):
 
 
 def fullest(machines: Iterable[object]) -> StoreUse | None:
-    """The store that is closest to its limit, given each group's state machine. None if they are no stores."""
+    """Return the usage of the store that is closest to its limit, or None if no machine is a key-value store."""
     uses = []
     for group, machine in enumerate(machines):
         if isinstance(machine, KeyValueMachine):
@@ -63,12 +63,12 @@ def fullest(machines: Iterable[object]) -> StoreUse | None:
 
 
 def evicted_keys(machines: Iterable[object]) -> int:
-    """How many keys this member has evicted as the leader of any group."""
+    """Count the keys that this member has evicted as the leader of any group."""
     return sum(evicted_keys_of(machine) for machine in machines if isinstance(machine, KeyValueMachine))
 
 
 class FullStore:
-    """Watches the stores of one member. `check` is for one thread, `notices` for any."""
+    """Monitors the memory usage of a member's stores. `notices` is thread-safe, but `check` is not."""
 
     def __init__(self, member_id: int, machines: Iterable[object]) -> None:
         self._member_id = member_id
@@ -76,23 +76,23 @@ class FullStore:
         self._reported = False
 
     def notices(self) -> tuple[Notice, ...]:
-        """A notice while a store is full."""
+        """Return a notice if a store is full."""
         use = fullest(self._machines)
         if use is None or use.share < FULL:
             return ()
         return (Notice("store_full", (self._member_id,), use.explained(self._member_id)),)
 
     def check(self) -> None:
-        """Log when a store has become full, and when that is over."""
+        """Log when a store fills up, and when it has free space again."""
         use = fullest(self._machines)
         if use is None:
             return
-        about = {"member": self._member_id, "group": use.group, "used": use.used_bytes, "limit": use.limit_bytes}
+        extra = {"member": self._member_id, "group": use.group, "used": use.used_bytes, "limit": use.limit_bytes}
         if use.share >= FULL and not self._reported:
             self._reported = True
-            logger.warning("%s", use.explained(self._member_id), extra=about | {"event": "store_full"})
+            logger.warning("%s", use.explained(self._member_id), extra=extra | {"event": "store_full"})
         elif use.share < CALM and self._reported:
             self._reported = False
             logger.info(
-                "the store of member %d has free space again", self._member_id, extra=about | {"event": "store_free"}
+                "the store of member %d has free space again", self._member_id, extra=extra | {"event": "store_free"}
             )

@@ -1,7 +1,7 @@
-"""`GuardedMachine`: decides when readers may look at a state machine that is written in Python.
+"""Controls when readers may access a Python state machine.
 
-The apply thread holds the lock while it changes the machine. It admits readers only to a state that is whole, and at
-least as new as every state before. So the lock stays held from a failed command until the rollback has caught up.
+The apply thread holds the lock while it changes the machine. Readers only see consistent states, and never go back in
+time. So after a failed command, the lock is held until the rollback has caught up.
 
 Taking the lock for each command would cost a thread switch each. The apply thread therefore keeps it for a batch, and
 pauses between two commands once a reader has waited for `TURN_S`. A reader in a busy event loop may miss that pause. So
@@ -34,28 +34,28 @@ __all__ = ["GuardedMachine"]
 logger = get_logger("tenure.engine")
 
 TURN_S = 0.002
-MIN_PAUSE_S, MAX_PAUSE_S = 0.01, 1.0  # the limit of a pause; a reader that misses it gets another turn
+MIN_PAUSE_S, MAX_PAUSE_S = 0.01, 1.0  # bounds for a pause's timeout; a reader that misses it gets another turn
 POLL_S = 0.0001
 SLOW_READER_S = 1.0
-REMINDER_STEPS = 30  # of `SLOW_READER_S`
+REMINDER_STEPS = 30  # repeat the warning after this many `SLOW_READER_S` intervals
 FAILURE_CHECK_S = 0.1  # nothing wakes readers when the member fails
 
 
 class GuardedMachine:
-    """A machine's lock, and the waits on both of its sides.
+    """Coordinates the apply thread and readers around a state machine's lock.
 
     Attributes:
-        lock: readers call their functions through it.
+        lock: the lock under which readers run their functions.
         call_timeout_s: the engine's default time limit.
-        changes: is notified when readers are admitted to a state, and when the member has stopped.
-        waiting: for each reader that asks for a turn, when its call began.
-        apply_thread: the id of that thread.
+        changes: notified when a new state becomes readable, and when the member stops.
+        waiting: the start time of each reader that is waiting for a turn.
+        apply_thread: the apply thread's id.
     """
 
     def __init__(
         self, machine: object, index: int, *, applied: AppliedIndex, lifecycle: Lifecycle, config: Config, member: int
     ) -> None:
-        """The machine has applied everything up to `index`."""
+        """Guard `machine`, which has applied the log up to `index`."""
         current_greenlet = None if gevent_monkey() is None else sys.modules["gevent"].getcurrent
         self._object = machine if isinstance(machine, ObjectMachine) else None
         self.changes = StateChanges()
@@ -71,7 +71,7 @@ class GuardedMachine:
         self._unlocked = Notifier()
         self.waiting: set[float] = set()
         # Only the apply thread changes these:
-        self._newest_index = index  # of all states so far
+        self._newest_index = index  # the highest index that the state has ever reached
         self._is_locked = False
         self._next_pause_s = 0.0
         self.apply_thread = 0
@@ -80,16 +80,16 @@ class GuardedMachine:
     # -------------------------------------------------------------------------------------------- the apply thread
 
     def begin_applying(self) -> None:
-        """Note that the caller is the apply thread."""
+        """Register the calling thread as the apply thread."""
         self.apply_thread = thread_id()
 
     def end_applying(self) -> None:
-        """The apply thread ends, because the member stops."""
+        """Record that the apply thread is exiting, and wake any waiters."""
         self._has_ended = True
         self.changes.notify()
 
     def rest(self) -> None:
-        """The apply thread has nothing to do."""
+        """Run the checks that are due when the apply thread is idle."""
         if self._object is not None and not self._is_locked:
             self._object.check_readers()
         if self.has_stopped():
@@ -97,11 +97,11 @@ class GuardedMachine:
 
     @property
     def is_whole(self) -> bool:
-        """Whether no command or rollback is unfinished."""
+        """Whether the state is consistent, with no command or rollback in progress."""
         return not self._is_locked
 
     def lock_for_commands(self, index: int) -> bool:
-        """Keep readers out of the state, which is whole at `index`. Returns False if the engine stopped meanwhile."""
+        """Lock out readers before applying the commands after `index`. Returns False if the engine stops first."""
         if index >= self._newest_index:
             self._newest_index = index
             if self.waiting and now_s() >= self._next_pause_s:
@@ -109,11 +109,11 @@ class GuardedMachine:
         return self._is_locked or self.lock_for_restore()
 
     def was_whole_at(self, index: int) -> None:
-        """The command after `index` has failed. Readers get no older state."""
+        """Record that the command after `index` failed, so that readers never see a state older than `index`."""
         self._newest_index = max(self._newest_index, index)
 
     def lock_for_restore(self) -> bool:
-        """Keep readers out of the state, which may be half changed. Returns False if the engine stopped meanwhile."""
+        """Lock out readers without offering them a turn. Returns False if the engine stops first."""
         was_locked, self._is_locked = self._is_locked, True
         if not (self.lock.lock() or self._drain()):
             return False
@@ -138,7 +138,7 @@ class GuardedMachine:
         return True
 
     def unlock(self, index: int) -> None:
-        """The state is whole at `index`. Admit readers, unless a rollback has yet to catch up."""
+        """Admit readers to the consistent state at `index`, unless a rollback has yet to catch up."""
         if index >= self._newest_index:
             self._newest_index = index
             if self._object is not None and self._is_locked:
@@ -166,7 +166,7 @@ class GuardedMachine:
 
     @property
     def newest_index(self) -> int:
-        """A reader that enters after this call sees a state that has reached this index."""
+        """A lower bound on the index that any later reader will see."""
         return self._newest_index
 
     def is_apply_thread(self) -> bool:
@@ -183,16 +183,16 @@ class GuardedMachine:
         return self._has_ended or self._applied.failure != 0 or lifecycle.closing.is_set() or lifecycle.forked
 
     def recent_index(self, max_age_s: float) -> int | None:
-        """Return an index whose state is less than `max_age_s` behind the group; None if none is known (rule 12)."""
-        fresh_ns = self._applied.fresh_ns  # before the clock and the index
+        """Return an index whose state lags the group by less than `max_age_s`, or None if none is known (rule 12)."""
+        fresh_ns = self._applied.fresh_ns  # must be read before the clock and the index
         if fresh_ns <= 0 or not 0 <= now_ns() - fresh_ns < max_age_s * self._slowest_rate * 1e9 or self.has_stopped():
             return None
         return self._applied.index
 
     def wait(self, index: int, since_s: float, limit_s: float) -> None:
-        """Wait until a reader of `index` should try again, for at most `limit_s`. It has waited from `since_s` on.
+        """Wait up to `limit_s` for the state at `index` to become readable. `since_s` is the reader's start time.
 
-        The reader calls `stop_waiting` after its last attempt.
+        The reader must call `stop_waiting` after its last attempt.
         """
         self._unlocked.wait_for(lambda: self._admits(index, since_s), min(limit_s, FAILURE_CHECK_S))
 
@@ -201,11 +201,11 @@ class GuardedMachine:
         await self._unlocked.wait_for_async(lambda: self._admits(index, since_s), min(limit_s, FAILURE_CHECK_S))
 
     def stop_waiting(self, since_s: float) -> None:
-        """The reader that has waited from `since_s` on needs no turn any more."""
+        """Unregister the reader that started waiting at `since_s`."""
         self.waiting.discard(since_s)
 
     def _admits(self, index: int, since_s: float) -> bool:
-        """A reader that is not admitted asks for a turn."""
+        """Return whether the reader may enter. If not, register it for a turn."""
         if self.lock.admits(index):
             return True
         self.waiting.add(since_s)
@@ -213,5 +213,5 @@ class GuardedMachine:
 
 
 def report_slow(function: object) -> None:
-    """Name a function that the apply thread has complained about."""
+    """Log which reader function blocked the apply thread."""
     logger.warning("the function that kept commands from being applied was %r", function, extra={"event": "slow_read"})

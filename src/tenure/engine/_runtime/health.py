@@ -1,6 +1,6 @@
-"""The notices of a member that knows a leader, but has long been unable to serve.
+"""Notices for a member that knows its leader but has been unable to serve requests for some time.
 
-`_host/group/health.pyx` decides that.
+`_host/group/health.pyx` detects these conditions.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ HEALTH_GAUGES = ("unreachable_leader", "silent_leader", "log_is_stalled")  # a m
 
 
 def health_notices(member: int, groups: Sequence[Mapping[str, int]]) -> tuple[Notice, ...]:
-    """Return the notices of a host whose groups have these gauges."""
-    found = [
+    """Return a host's health notices, given each group's gauges."""
+    notices = [
         Notice(
             "leader_unreachable",
             (member, leader),
@@ -29,7 +29,7 @@ def health_notices(member: int, groups: Sequence[Mapping[str, int]]) -> tuple[No
         )
         for leader in sorted({gauges["unreachable_leader"] for gauges in groups} - {0})
     ]
-    found += [
+    notices += [
         Notice(
             "leader_silent",
             (member, leader),
@@ -44,5 +44,5 @@ def health_notices(member: int, groups: Sequence[Mapping[str, int]]) -> tuple[No
             f"member {member} has waited more than ten seconds for a write to its log, so its calls time out; check "
             "its disk, and its limit of open files"
         )
-        found.append(Notice("log_stalled", (member,), message))
-    return tuple(found)
+        notices.append(Notice("log_stalled", (member,), message))
+    return tuple(notices)

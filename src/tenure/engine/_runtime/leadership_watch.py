@@ -1,7 +1,7 @@
-"""`LeadershipWatch`: tells callbacks when a member gains and loses leadership, in order.
+"""Notifies callbacks, in order, when a member gains or loses leadership.
 
-The events thread reports each change, and a thread that registers a callback reports the present role. A lock for each
-callback keeps those two apart, so a callback gets True and False in turn, and never runs beside itself.
+The events thread reports each change, and a thread that registers a callback reports the current role. A per-callback
+lock serialises the two, so a callback receives True and False alternately, and never runs concurrently with itself.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ logger = get_logger("tenure.engine")
 
 
 class Watcher:
-    """One callback, and what it was last told."""
+    """A callback and the last value passed to it."""
 
     def __init__(self, callback: Callable[[bool], object]) -> None:
         self.callback = callback
@@ -29,7 +29,7 @@ class Watcher:
 
 
 class LeadershipWatch:
-    """`update` is for the events thread, `add` for any."""
+    """A registry of leadership callbacks. `add` is thread-safe; only the events thread may call `update`."""
 
     def __init__(self) -> None:
         self._leads = False

@@ -1,4 +1,4 @@
-"""`Machines`: the checked state machines of a host, one for each group."""
+"""Validates and creates a host's state machines, one per group."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MAX_GROUPS = 1024
 
 
 class Machines(NamedTuple):
-    """`in_python` wraps the first group's machine, unless that is compiled."""
+    """A host's state machines. `in_python` wraps `first`, or is None if `first` is compiled."""
 
     first: StateMachine | NativeMachine
     in_python: CheckedMachine | None
@@ -31,7 +31,7 @@ class Machines(NamedTuple):
 
 
 def checked_machines(first: StateMachine | NativeMachine, groups: object, member_id: int) -> Machines:
-    """Check the user's machine, and create those of the other groups."""
+    """Validate the user's state machine, and create one for each other group."""
     in_python = None if isinstance(first, NativeMachine) else CheckedMachine(first)
     if in_python is not None and in_python.lacks is not None:
         logger.warning("member %d takes no snapshots: %s has no method %s", member_id, in_python.name, in_python.lacks)
@@ -42,7 +42,7 @@ def checked_machines(first: StateMachine | NativeMachine, groups: object, member
 
 
 def warn_about_groups(groups: int, member_id: int, config: Config, *, serves_redis: bool) -> None:
-    """Log the settings that mean something else than they seem to on a host with several groups."""
+    """Warn about settings that behave unexpectedly on a host with several groups."""
     if groups == 1:
         return
     if limit := config.max_memory_bytes:
@@ -65,11 +65,11 @@ def warn_about_groups(groups: int, member_id: int, config: Config, *, serves_red
 
 
 def load_request_languages() -> None:
-    """A leader must understand every request of another member, even if its own program never makes one like it."""
+    """Register all request formats. A leader must handle forwarded requests that its own program never makes."""
     import tenure._redis.codec
     import tenure._store.deduplication
     import tenure._store.locks
-    import tenure._store.transaction  # noqa: F401 - importing a language registers it with the store
+    import tenure._store.transaction  # noqa: F401 - importing a request format registers it with the store
 
 
 def machines_of_other_groups(groups: object, state_machine: object) -> tuple[KeyValueMachine, ...]:

@@ -20,8 +20,8 @@ __all__ = ["MemoryMonitor", "limit_bytes", "resident_bytes"]
 logger = get_logger("tenure.engine")
 
 EVERY_S = 5.0
-CLOSE = 0.9  # warn once above this share of the limit
-CALM = 0.8  # warn again only after usage has dropped below this share
+CLOSE = 0.9  # warn when usage exceeds this fraction of the limit
+CALM = 0.8  # warn again only after usage has dropped below this fraction
 UNLIMITED = 1 << 60  # cgroups report a number this large when there is no limit
 GROUPS = Path("/sys/fs/cgroup")
 OWN_GROUPS = Path("/proc/self/cgroup")
@@ -35,7 +35,7 @@ def resident_bytes() -> int:
 
 
 def limit_bytes(groups: Path = GROUPS) -> int:
-    """Return this process's memory limit, as far as it is visible from inside."""
+    """Return the lowest memory limit that is visible to this process."""
     limits = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
     addresses = resource.getrlimit(resource.RLIMIT_AS)[0]
     if addresses != resource.RLIM_INFINITY:
@@ -49,7 +49,7 @@ def limit_bytes(groups: Path = GROUPS) -> int:
 
 
 def own_groups() -> dict[str, str]:
-    """The path of this process's cgroup, by controller. That of version 2 has the empty name."""
+    """Return this process's cgroup paths by controller. The key for cgroup v2 is the empty string."""
     with contextlib.suppress(OSError, ValueError):
         lines = [line.split(":", 2) for line in os.fsdecode(OWN_GROUPS.read_bytes()).splitlines()]
         return {controller: path for _, controllers, path in lines for controller in controllers.split(",")}
@@ -57,7 +57,7 @@ def own_groups() -> dict[str, str]:
 
 
 def group_folders(mount: Path, path: str) -> list[Path]:
-    """The folders of a cgroup and of its visible ancestors."""
+    """Return the directories of a cgroup and its visible ancestors."""
     names = [] if ".." in path.split("/") else [name for name in path.split("/") if name]
     # A container without a cgroup namespace has only its own part of the tree mounted, but sees the whole path.
     while names and not os.path.isdir(mount.joinpath(*names)):  # noqa: PTH112 - `Path` raises without permission
@@ -69,7 +69,7 @@ class MemoryMonitor:
     """Checks memory use periodically and logs a warning. Not thread-safe."""
 
     def __init__(self, member: int, groups: Path = GROUPS) -> None:
-        """`member` is the id that the warning names."""
+        """`member` is the member id to show in the warning."""
         self._member = member
         self._groups = groups
         self._next_s = 0.0

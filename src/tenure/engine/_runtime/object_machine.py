@@ -1,4 +1,4 @@
-"""`ObjectMachine`: what an engine needs from the machine around a user's object, beyond the public protocols."""
+"""The internal interface between an engine and the state machine that wraps a replicated object."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ if TYPE_CHECKING:
 
 __all__ = ["ApplyOne", "IncompleteState", "ObjectMachine"]
 
-ApplyOne: TypeAlias = "Callable[[int, bytes], bytes | None]"  # given an index and a command, returns the answer
+ApplyOne: TypeAlias = "Callable[[int, bytes], bytes | None]"  # (index, command) -> result
 
 
 class IncompleteState(Exception):
-    """A snapshot can be loaded only without a field that the code now requires."""
+    """Raised when a snapshot lacks a field that the current code requires."""
 
 
 class ObjectMachine(ABC):
-    """The base of the machine of `tenure.replicated`.
+    """The base class of the state machine behind `tenure.replicated`.
 
-    All its readers take the lock, its initial values travel through the log, and its snapshots can be loaded on trial.
+    All readers take its lock, its initial values are replicated through the log, and its snapshots can be test-loaded.
 
     Attributes:
-        owner: the user's object, which the functions of `read` receive.
+        owner: the user's object, which is passed to `read` callbacks.
     """
 
     owner: object
@@ -46,23 +46,23 @@ class ObjectMachine(ABC):
 
     @abstractmethod
     def close(self) -> None:
-        """The engine has stopped."""
+        """Clean up after the engine has stopped."""
 
     @abstractmethod
     def notices(self) -> tuple[Notice, ...]:
-        """Return the machine's problems. Any thread."""
+        """Return the machine's current notices. Thread-safe."""
 
     @abstractmethod
     def apply_one(self, index: int, data: bytes) -> bytes | None:
-        """Apply a command, and return its answer."""
+        """Apply a command and return its result."""
 
     @abstractmethod
     def name_of(self, command: Command) -> str | None:
-        """Name the method that a command calls, for messages. None if it is no call."""
+        """Return the name of the method that a command calls, or None if the command is not a call."""
 
     @abstractmethod
     def remedy_for(self, command: Command, error: BaseException) -> str:
-        """Say how to avoid the rollback that `error` has caused."""
+        """Return advice on avoiding the rollback that `error` caused."""
 
     @abstractmethod
     def snapshot_to_check(self) -> tuple[list[bytes], Callable[[], None]]:
@@ -70,7 +70,7 @@ class ObjectMachine(ABC):
 
     @abstractmethod
     def closing_snapshot(self, check_time: Callable[[], None]) -> list[bytes] | None:
-        """Return a snapshot; None if it would lack state that a replay gives. Calls `check_time` every so often."""
+        """Return a snapshot, or None if it would miss state that a replay restores. Calls `check_time` regularly."""
 
     @abstractmethod
     def restore_complete(self, pieces: list[bytes]) -> None:
@@ -78,11 +78,11 @@ class ObjectMachine(ABC):
 
     @abstractmethod
     def replay_towards(self, pieces: list[bytes]) -> ApplyOne:
-        """Return an `apply_one` for the commands that a snapshot includes. It raises if an answer has changed."""
+        """Return an `apply_one` that replays the commands covered by a snapshot, and raises if a result differs."""
 
     @abstractmethod
     def admitting_readers(self) -> None:
-        """The apply thread is about to let readers in."""
+        """Called by the apply thread just before it admits readers."""
 
     @abstractmethod
     def check_readers(self) -> None:

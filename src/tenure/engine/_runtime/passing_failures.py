@@ -1,6 +1,6 @@
-"""`Reopening`: decides when a member that failed for a passing reason is opened again.
+"""Decides when to reopen a member after a transient failure.
 
-A failed member is never continued. It is closed, and a new one recovers from the files, as after a crash.
+A failed member never resumes. It is closed, and a new one recovers from the files, as after a crash.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ __all__ = ["Reopening", "passing_failure"]
 
 FIRST_PAUSE_S = 1.0
 LONGEST_PAUSE_S = 30.0
-CALM_S = 120.0  # after this long without an attempt, the pauses begin anew
-SPARE_BYTES = 256 << 10  # for the small files that a start replaces
+CALM_S = 120.0  # the backoff resets after this long without an attempt
+SPARE_BYTES = 256 << 10  # for the small files that are rewritten at startup
 
 
 def passing_failure(engine: NativeEngine) -> str | None:
-    """The cause for which this member has failed, if that may pass."""
+    """Return the cause of the member's failure if it is transient, otherwise None."""
     try:
         cause = engine.status().failure if engine.state is State.FAILED else None
     except Closed:
@@ -35,22 +35,22 @@ def passing_failure(engine: NativeEngine) -> str | None:
 
 
 def has_files(engine: NativeEngine) -> bool:
-    """Whether the member's files are in their place. Without them, a start would found an empty store."""
+    """Whether the member's files still exist. Without them, reopening would create an empty store."""
     return os.path.exists(os.path.join(engine.directory, "identity"))  # noqa: PTH110, PTH118 - these never raise
 
 
 def has_disk_space(engine: NativeEngine) -> bool:
-    """Whether the next file of the log would fit. A quota does not show here."""
+    """Whether the disk has space for another log segment. Quotas are not considered."""
     try:
         disk = os.statvfs(engine.directory)
     except OSError:
-        return True  # the attempt will name the cause
+        return True  # let the attempt to reopen report the error
     blocks = disk.f_bfree if os.geteuid() == 0 else disk.f_bavail
     return blocks * disk.f_frsize >= engine.config.segment_bytes + SPARE_BYTES
 
 
 class Reopening:
-    """Spaces the attempts for one directory, since each loads the whole store. One thread at a time."""
+    """Backs off between attempts to reopen a directory, since each loads the whole store. Not thread-safe."""
 
     def __init__(self) -> None:
         self._pause_s = FIRST_PAUSE_S
@@ -58,7 +58,7 @@ class Reopening:
         self._due_s: float | None = None
 
     def is_due(self, engine: NativeEngine, cause: str) -> bool:
-        """Whether to open the member again now. Ask every so often; each True counts as an attempt."""
+        """Whether to reopen the member now. Call this periodically; each True counts as an attempt."""
         now = monotonic_s()
         if self._due_s is None:
             if now - self._attempt_s > CALM_S:

@@ -1,4 +1,4 @@
-"""`ReadCounts`: how an adapter's consistent reads were fenced, for the metrics of the member that it reads from."""
+"""Counts an adapter's consistent reads for its member's metrics."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ __all__ = ["ReadCounts"]
 
 
 class ReadCounts:
-    """Any thread. Counting takes no lock, so two event loops that count at the same instant may lose one.
+    """Read counters that any thread may update. There is no lock, so a concurrent increment can be lost.
 
     Attributes:
-        hits: reads that a lease or a grant has covered.
+        hits: reads served under a lease or a grant.
         misses: reads that had to wait for other members.
     """
 

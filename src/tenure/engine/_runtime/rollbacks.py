@@ -1,4 +1,4 @@
-"""`Rollbacks`: explains the commands for which a Python state machine raised, and measures what undoing them costs."""
+"""Reports commands that raise in a Python state machine, and measures the cost of rolling them back."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ logger = get_logger("tenure.engine")
 FROM_ENVIRONMENT = (MemoryError, RecursionError, ImportError, OSError)
 MAX_MESSAGE_CHARACTERS = 500
 MIN_REPLAY_S = 0.02  # below this, a snapshot would cost more in syncs than it saves
-WINDOW_S, NOTICE_SHARE = 10.0, 0.2  # the notice shows while several rollbacks took this share of the recent time
+WINDOW_S, NOTICE_SHARE = 10.0, 0.2  # show a notice if several rollbacks take this fraction of the window
 
 
 def is_from_environment(error: BaseException) -> bool:
-    """Whether the same code might not have raised `error` for the same command, in another process."""
+    """Whether `error` may depend on the environment, so that the same command could succeed in another process."""
     return isinstance(error, FROM_ENVIRONMENT) or isinstance(error.__cause__, FROM_ENVIRONMENT)
 
 
@@ -38,23 +38,23 @@ def summary_of(error: BaseException) -> str:
 
 
 class Rollbacks:
-    """The apply thread uses it. Any thread may call `notices`.
+    """Tracks failed commands for the apply thread. Only `notices` is thread-safe.
 
     Attributes:
-        undecided_index: the last command that raised, until it is skipped; 0 if none.
+        undecided_index: the index of the last command that raised, or 0 if there is none or it has been skipped.
     """
 
     def __init__(
         self, machine: CheckedMachine, note_exception: Callable[[int, str], None], *, member: int, skip_up_to: int
     ) -> None:
-        """`note_exception` takes a failed command's index and exception, for the error if the member stops there."""
+        """`note_exception` receives each failed command's index and description, in case the member stops there."""
         self._machine = machine
         self._note_exception = note_exception
         self._member = member
         self._skip_up_to = skip_up_to
         self._name = self._explanation = self._exception_name = ""
         self._began_s = self._replay_began_s = 0.0
-        self._recent: collections.deque[tuple[float, float]] = collections.deque(maxlen=4096)  # beginning, end
+        self._recent: collections.deque[tuple[float, float]] = collections.deque(maxlen=4096)  # (start, end)
         self.undecided_index = 0
         self._replay_s = 0.0  # the processor time of all replays since the last snapshot
 
@@ -82,15 +82,15 @@ class Rollbacks:
         )
 
     def restored(self) -> None:
-        """The replay of a rollback begins."""
+        """Start timing the replay that follows a rollback."""
         self._replay_began_s = time.thread_time()
 
     def snapshot_begins(self) -> None:
-        """Later rollbacks will not replay what is applied now."""
+        """Reset the replay cost, since later rollbacks will start from the new snapshot."""
         self._replay_s = self._replay_began_s = 0.0
 
     def wants_snapshot(self, snapshot_s: float) -> bool:
-        """Whether replays have cost more than a snapshot does. So both together cost at most twice the least."""
+        """Whether replays have cost more than a snapshot would. This keeps the total within twice the optimum."""
         return self._replay_s > max(MIN_REPLAY_S, snapshot_s)
 
     def skipped(self) -> bytes:
@@ -110,7 +110,7 @@ class Rollbacks:
         return self._explanation.encode(errors="backslashreplace")
 
     def notices(self) -> tuple[Notice, ...]:
-        """The message leaves out that of the exception, since anyone who may see the status can read it."""
+        """Return a notice if rollbacks are slowing the member. It omits the exception's text, which may be private."""
         since_s = now_s() - WINDOW_S
         spans = [ended_s - began_s for began_s, ended_s in self._recent.copy() if ended_s > since_s]
         if len(spans) <= 1 or sum(spans) < NOTICE_SHARE * WINDOW_S:

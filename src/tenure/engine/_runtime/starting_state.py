@@ -1,9 +1,9 @@
-"""Brings a state machine that is written in Python into the state on top of which its log is applied.
+"""Loads the state from which a Python state machine starts applying its log.
 
-That is the last snapshot, or else the initial state that the directory has stored. Without either, the object must be
-new: a directory of an earlier release has no initial state, and a machine without snapshots cannot be reset. A
-replicated object starts from the state that it had at a close, if that is later and can be loaded. If its objects lack
-a field that the code now requires, a replay comes first, since the new code may set that field.
+That is the last snapshot, or else the stored initial state. Without either, the object must be new: earlier releases
+stored no initial state, and a machine without snapshots cannot be reset. A replicated object starts from its closing
+snapshot if that is newer and loads. If the snapshot lacks a field that the code now requires, a replay is tried first,
+since the new code may set that field.
 """
 
 from __future__ import annotations
@@ -32,24 +32,25 @@ __all__ = ["Fallback", "Start", "restore_unless_reached", "start_machine", "usab
 
 logger = get_logger("tenure.engine")
 
-started: weakref.WeakValueDictionary[int, object] = weakref.WeakValueDictionary()  # by id: they need not be hashable
+# Keyed by id(), since machines may be unhashable.
+started: weakref.WeakValueDictionary[int, object] = weakref.WeakValueDictionary()
 
 
 class Fallback(NamedTuple):
-    """A closing snapshot that has given way to a replay. It is loaded after all if `replay` raises."""
+    """A closing snapshot that was skipped in favour of a replay. It is loaded after all if `replay` raises."""
 
     closed: ClosingSnapshot
     replay: ApplyOne
 
 
 class Start(NamedTuple):
-    """Where a machine has started.
+    """The state that a machine started from.
 
     Attributes:
-        snapshot_index: the host hands out the entries after this index.
+        snapshot_index: the host delivers the entries after this index.
         initial: if that index is 0, the snapshot to which a rollback returns.
         closed: the closing snapshot that was loaded. The entries that it includes are not applied again.
-        fallback: a later one, whose objects lack a field.
+        fallback: a newer closing snapshot whose objects lack a required field.
     """
 
     snapshot_index: int
@@ -59,28 +60,28 @@ class Start(NamedTuple):
 
     @property
     def closed_index(self) -> int:
-        """The last index that the closing snapshot includes; 0 without one."""
+        """The last index that the closing snapshot includes, or 0 if there is none."""
         return 0 if self.closed is None else self.closed.last_index
 
 
 def usable_closing_snapshots(edge: MachineEdge, directory: str) -> list[ClosingSnapshot]:
-    """Return those after which the log continues, the newest first, and remove the others.
+    """Return the closing snapshots that match the log, newest first, and delete the rest.
 
-    Call before the host starts.
+    Must be called before the host starts.
     """
     usable = []
-    for one in closing_snapshots.listed(directory):
-        if one.last_index > edge.first_index and edge.term_at(one.last_index) == one.term:
-            usable.append(one)
+    for snapshot in closing_snapshots.listed(directory):
+        if snapshot.last_index > edge.first_index and edge.term_at(snapshot.last_index) == snapshot.term:
+            usable.append(snapshot)
         else:
-            one.remove()
+            snapshot.remove()
     return usable
 
 
 def start_machine(
     machine: CheckedMachine, edge: MachineEdge, directory: str, closed: Sequence[ClosingSnapshot], *, sync: bool
 ) -> Start:
-    """Bring the machine into the latest of these states that it can load."""
+    """Load the newest usable state: a closing snapshot, a regular snapshot, or the initial state."""
     is_reused = started.get(id(machine.machine)) is machine.machine
     initial = []
     if machine.dumps and not edge.first_index:
@@ -120,9 +121,9 @@ def reset_to_initial_state(
 
 
 def restore_unless_reached(machine: CheckedMachine, pieces: Callable[[], Iterable[bytes]]) -> None:
-    """Restore a snapshot. A failure does not count if the machine has that very state.
+    """Restore a snapshot, ignoring a failure if the machine already has exactly that state.
 
-    The snapshot for a new member may be of the empty state, and a `restore` need not be able to read that.
+    A new member may receive a snapshot of the empty state, which `restore` is not required to handle.
     """
     try:
         machine.restore(pieces())
@@ -136,29 +137,29 @@ def restore_unless_reached(machine: CheckedMachine, pieces: Callable[[], Iterabl
 def load_newest(
     machine: ObjectMachine, closed: Sequence[ClosingSnapshot]
 ) -> tuple[ClosingSnapshot | None, Fallback | None]:
-    """Load the first snapshot that is complete. Returns it, and the first one before it that only lacks a field."""
+    """Load the newest complete snapshot. Returns it, and a fallback if a newer one only lacks a field."""
     fallback = None
-    for one in closed:
+    for snapshot in closed:
         pieces = []
         try:
-            machine.restore_complete(pieces := one.read())
-        except Exception as error:  # noqa: BLE001 - as after a deployment was undone
+            machine.restore_complete(pieces := snapshot.read())
+        except Exception as error:  # noqa: BLE001 - for example, after a deployment was rolled back
             logger.warning(
                 "%s cannot be loaded (%s), so the member starts from an earlier state, and runs the later calls again",
-                one.path,
+                snapshot.path,
                 summary_of(error),
                 extra={"event": "closing_snapshot_unreadable"},
             )
             if fallback is None and isinstance(error, IncompleteState):
-                fallback = Fallback(one, machine.replay_towards(pieces))
+                fallback = Fallback(snapshot, machine.replay_towards(pieces))
         else:
-            return one, fallback
+            return snapshot, fallback
     return None, fallback
 
 
 @contextlib.contextmanager
 def refusing(what: str, remedy: str = "") -> Iterator[None]:
-    """Turn an exception of the machine into a refusal to start."""
+    """Convert an exception from the state machine to an `InvalidArgument` that aborts the start."""
     try:
         yield
     except StorageError:

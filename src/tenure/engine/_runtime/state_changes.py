@@ -1,7 +1,7 @@
-"""`StateChanges`: threads, greenlets and tasks wait for a state machine's next state.
+"""Lets threads, greenlets and tasks wait for a state machine to change.
 
-The apply thread notifies after every batch. So it wakes each event loop once, however many tasks wait there, and not
-again until one of them waits anew.
+The apply thread notifies after every batch. To keep that cheap, each event loop is woken once for all of its waiting
+tasks, and not again until a task starts a new wait.
 """
 
 from __future__ import annotations
@@ -21,20 +21,21 @@ LONGEST_SLEEP_S = 3600.0
 
 
 class StateChanges:
-    """Any thread."""
+    """Wakes waiters when the state changes. Thread-safe."""
 
     def __init__(self) -> None:
         self._threads = Notifier()
-        self._tasks: dict[asyncio.AbstractEventLoop, set[asyncio.Future[None]]] = {}  # a set is used only in its loop
+        # Only its own loop touches each set.
+        self._tasks: dict[asyncio.AbstractEventLoop, set[asyncio.Future[None]]] = {}
         self._is_used = False
 
     def notify(self) -> None:
-        """Make all that wait check their conditions."""
+        """Wake all waiters, so that they recheck their conditions."""
         if not self._is_used:
             return
         self._threads.notify()
         for loop in list(self._tasks):
-            with contextlib.suppress(KeyError, RuntimeError):  # another thread was first, or the loop is closed
+            with contextlib.suppress(KeyError, RuntimeError):  # already woken by another thread, or closed
                 loop.call_soon_threadsafe(wake, self._tasks.pop(loop))
 
     def wait(self, condition: Callable[[], object], limit_s: float) -> None:
@@ -43,7 +44,7 @@ class StateChanges:
         self._threads.wait_for(condition, limit_s)
 
     async def wait_async(self, condition: Callable[[], object], limit_s: float) -> None:
-        """Like `wait`, but it may return earlier."""
+        """Like `wait`, but may return before the condition is true."""
         self._is_used = True
         loop = asyncio.get_running_loop()
         woken, waiting = loop.create_future(), self._tasks.setdefault(loop, set())
@@ -55,7 +56,7 @@ class StateChanges:
         finally:
             timer.cancel()
             waiting.discard(woken)
-            if not waiting and self._tasks.get(loop) is waiting:  # an ended loop must not stay referenced
+            if not waiting and self._tasks.get(loop) is waiting:  # do not keep a finished loop alive
                 self._tasks.pop(loop, None)
 
 

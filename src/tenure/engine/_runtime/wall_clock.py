@@ -1,4 +1,4 @@
-"""Warns when this machine's wall clock differs from the group's date."""
+"""Warns when this machine's wall clock differs from the group's."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ TOLERATED_MS = 1000
 
 
 def clock_notices(member_id: int, machine: object) -> tuple[Notice, ...]:
-    """A notice while the wall clock differs by more than a second from the date that the members agree on."""
+    """Return a notice if the wall clock is more than a second off the time that the members agree on."""
     if not isinstance(machine, KeyValueMachine):
         return ()
     ahead_ms = time.time_ns() // 1_000_000 - machine.date_ms()
     if abs(ahead_ms) <= TOLERATED_MS:
         return ()
-    way = "ahead of" if ahead_ms > 0 else "behind"
+    direction = "ahead of" if ahead_ms > 0 else "behind"
     message = (
-        f"the clock of member {member_id}'s machine is {abs(ahead_ms) / 1000:.1f} s {way} the date that the members "
-        "agree on: set it, or check its time service; TTLs and locks do not depend on it unless all machines reboot "
-        "at once"
+        f"the clock of member {member_id}'s machine is {abs(ahead_ms) / 1000:.1f} s {direction} the date that the "
+        "members agree on: set it, or check its time service; TTLs and locks do not depend on it unless all machines "
+        "reboot at once"
     )
     return (Notice("clock", (member_id,), message),)

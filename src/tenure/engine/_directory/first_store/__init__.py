@@ -6,10 +6,10 @@ converted independently, and all arrive at the same entries, indexes and terms.
 
     commands.py      parses old entries
     state.py         the old store, which returns the effects of a command
-    effects.py       effects and states as today's store reads them
-    source.py        an old directory: identity, log, snapshot
+    effects.py       encodes effects and snapshots for the current store
+    source.py        reads an old directory's identity, log and snapshot
     translation.py   translates the log
-    upgrade.py       the new directory, and how it takes the old one's place
+    upgrade.py       builds the new directory and swaps it in
 """
 
 from tenure.engine._directory.first_store.upgrade import KEPT, Upgraded, is_first, pending, upgrade

@@ -3,7 +3,7 @@
     command     version u8 = 1, opcode u8, flags u16, count u32, hint u64, instant i64 (ms); then its arguments
     argument    size u32, bytes
 
-Everything is little-endian. The hint is a timestamp: milliseconds, and a counter of 16 bits below them.
+Everything is little-endian. The hint is a timestamp: milliseconds in the high bits, and a counter in the low 16.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Opcode(IntEnum):
 
 
 class Flag(IntEnum):
-    """Conditions: the first four of SET, ABSENT of CAS, the others of EXPIREAT."""
+    """Command options. The first four belong to SET, ABSENT to CAS, and the rest to EXPIREAT."""
 
     NX = 1
     XX = 2
@@ -67,7 +67,7 @@ EXACTLY = {
     Opcode.PERSIST: 1,
     Opcode.FLUSHALL: 0,
     Opcode.CEILING: 0,
-}  # arguments; the others take any number above 0
+}  # argument counts; other opcodes take one or more
 ALLOWED = {
     Opcode.SET: Flag.NX | Flag.XX | Flag.GET | Flag.KEEPTTL,
     Opcode.CAS: Flag.KEEPTTL | Flag.ABSENT,
@@ -78,7 +78,7 @@ NEEDS_INSTANT = (Opcode.EXPIREAT, Opcode.CEILING)
 
 
 class Command(NamedTuple):
-    """A command that the first store carried out."""
+    """A parsed command from the first store's log."""
 
     opcode: Opcode
     flags: int
@@ -88,7 +88,7 @@ class Command(NamedTuple):
 
 
 def parse(data: bytes, *, inside: bool = False) -> Command | None:
-    """Parse a command, or return None if the first store rejected it as malformed. `inside`: part of a batch."""
+    """Parse a command, or return None if the first store rejected it as malformed. Set `inside` within a batch."""
     if len(data) < HEAD.size or data[0] != VERSION:
         return None
     _, number, flags, count, hint, instant = HEAD.unpack_from(data)
@@ -115,7 +115,7 @@ def fits(opcode: Opcode, flags: int, count: int, instant: int) -> bool:
 
 
 def flags_agree(opcode: Opcode, flags: int, instant: int) -> bool:
-    """Whether the flags contradict neither each other nor the instant."""
+    """Whether the flags are consistent with each other and with the expiry time."""
     if opcode is Opcode.EXPIREAT:
         alone = not flags & Flag.ENDLESS or flags == Flag.ENDLESS
         return alone and flags & (Flag.LATER | Flag.EARLIER) != Flag.LATER | Flag.EARLIER
@@ -124,26 +124,26 @@ def flags_agree(opcode: Opcode, flags: int, instant: int) -> bool:
 
 
 def split(data: bytes, count: int) -> list[bytes] | None:
-    """The arguments; None unless they fill the command."""
-    found = []
-    at = HEAD.size
+    """Return the command's arguments, or None if their sizes do not add up to its length."""
+    arguments = []
+    offset = HEAD.size
     for _ in range(count):
-        if len(data) - at < SIZE.size:
+        if len(data) - offset < SIZE.size:
             return None
-        (size,) = SIZE.unpack_from(data, at)
-        at += SIZE.size
-        if size > len(data) - at:
+        (size,) = SIZE.unpack_from(data, offset)
+        offset += SIZE.size
+        if size > len(data) - offset:
             return None
-        found.append(data[at : at + size])
-        at += size
-    return found if at == len(data) else None
+        arguments.append(data[offset : offset + size])
+        offset += size
+    return arguments if offset == len(data) else None
 
 
 def arguments_fit(opcode: Opcode, flags: int, arguments: list[bytes]) -> bool:
-    """Whether the arguments are ones that the opcode takes."""
+    """Whether the arguments are valid for the opcode."""
     if opcode is Opcode.BATCH:
-        return all(parse(one, inside=True) is not None for one in arguments)
-    if any(len(one) > LARGEST_ARGUMENT for one in arguments):
+        return all(parse(argument, inside=True) is not None for argument in arguments)
+    if any(len(argument) > LARGEST_ARGUMENT for argument in arguments):
         return False
     if opcode is Opcode.INCRBY:
         return len(arguments[1]) == DELTA_BYTES

@@ -24,16 +24,16 @@ def text(value: bytes) -> bytes:
 
 
 class Effects:
-    """Changes of the first database, the only one that the first store had. Instants in ms; 0: never."""
+    """Encodes changes to database 0, the first store's only database. Expiry times are in ms, or 0 for none."""
 
     def __init__(self) -> None:
         self.written = bytearray()
 
     def take(self) -> bytes:
         """Return and clear the effects written so far."""
-        found = bytes(self.written)
+        encoded = bytes(self.written)
         self.written.clear()
-        return found
+        return encoded
 
     def string(self, key: bytes, value: bytes, end: int) -> None:
         """Set a key's value and expiry."""
@@ -73,7 +73,7 @@ def chunks(items: Iterable[tuple[bytes, bytes, int]], least_bytes: int) -> Itera
 
 
 def dump(items: Iterable[tuple[bytes, bytes, int]], size: int, *, version: int, time_ms: int) -> Iterator[bytes]:
-    """The state with these keys, about `size` bytes, at this version, in chunks."""
+    """Return the chunks of a snapshot that holds `items` at `version`. `size` is their approximate size in bytes."""
     store = StoreDriver()
     time: int | None = time_ms
     for changes in chunks(items, max(CHUNK_BYTES, size // max(version, 1) + 1)):

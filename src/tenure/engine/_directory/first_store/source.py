@@ -38,7 +38,7 @@ IDENTITY_BYTES = 64
 VERSION_AT, CHECKSUM_AT, CHECKED_FROM, MEMBER_AT = 8, 12, 16, 32
 SALT_AT, CAPACITY_AT, SEGMENT_HEAD_BYTES = 48, 56, 128
 BATCH_HEAD = struct.Struct("<IIQQQQQIIII")
-RECORD_HEAD = struct.Struct("<IHBBII")  # length, kind, flags, kind of the entry, group, nothing
+RECORD_HEAD = struct.Struct("<IHBBII")  # length, record kind, flags, entry kind, group, unused
 RECORD_ENTRY = 2
 POSITION = struct.Struct("<QQ")  # term, index
 NORMAL = 0
@@ -47,21 +47,21 @@ LOOKED_BACK = 1000
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """What a member of the first store has on its disk.
+    """The contents of a data directory written by the first store.
 
     Attributes:
-        folder: its directory.
+        folder: the directory's path.
         cluster_id: the cluster that it belongs to.
         member_id: the member that it belongs to.
-        starts: how often it was started.
+        starts: the member's start counter.
         roster: the group's members and addresses.
         segment_bytes: the size of its segments.
         hard: term, vote, commit index and promise.
-        snapshot: the newest intact one that the log continues; None: the log has everything.
-        command_index: of the last entry up to the snapshot that was not a membership change.
-        command_index_certain: whether that is known. The log may no longer have the entry, and not every change left a
-            trace elsewhere.
-        entries: those after the snapshot.
+        snapshot: the newest intact snapshot that matches the log, or None if the log is replayed from its start.
+        command_index: the index of the last entry in the snapshot that is not a membership change.
+        command_index_certain: whether `command_index` is reliable. The log may no longer have the entry, and some
+            membership changes are recorded nowhere else.
+        entries: the log entries after the snapshot.
     """
 
     folder: Path
@@ -78,12 +78,12 @@ class Source:
 
     @property
     def snapshots(self) -> SnapshotFolder:
-        """Its snapshots."""
+        """The directory's snapshot files."""
         return SnapshotFolder(self.folder, self.cluster_id)
 
     @property
     def last_index(self) -> int:
-        """Where its log ends."""
+        """The index of the last log entry."""
         if self.entries:
             return self.entries[-1].index
         return 0 if self.snapshot is None else self.snapshot.index
@@ -98,15 +98,15 @@ def is_first(folder: Path) -> bool:
     """Whether the first store wrote this directory.
 
     Raises:
-        StorageError: it holds no member, or its identity is unreadable.
+        StorageError: the directory has no member data, or its identity file is unreadable.
     """
     try:
-        found = identity_of(folder)
+        identity = identity_of(folder)
     except OlderFormat as error:
         if error.found != FIRST_VERSION:
             raise
         return True
-    if found is None:
+    if identity is None:
         raise StorageError(f"{folder} holds no member", path=str(folder))
     return False
 
@@ -149,22 +149,22 @@ def read(folder: Path) -> Source:
         snapshot=snapshot,
         command_index=command,
         command_index_certain=certain,
-        entries=[one for one in entries if one.index > index],
+        entries=[entry for entry in entries if entry.index > index],
     )
 
 
 def owner_of(folder: Path) -> tuple[bytes, int]:
-    """The cluster and the member that a directory of the first store belongs to."""
+    """Return the cluster id and member id from an old directory's identity file."""
     identity = (folder / "identity").read_bytes()
     return identity[CHECKED_FROM:MEMBER_AT], int.from_bytes(identity[MEMBER_AT : MEMBER_AT + 8], "little")
 
 
 def as_todays(identity: bytes) -> bytes:
     """Return the identity with the current format version."""
-    made = bytearray(identity)
-    struct.pack_into("<I", made, VERSION_AT, TODAYS_VERSION)
-    struct.pack_into("<I", made, CHECKSUM_AT, crc32c(made[CHECKED_FROM:], crc32c(made[:CHECKSUM_AT])))
-    return bytes(made)
+    patched = bytearray(identity)
+    struct.pack_into("<I", patched, VERSION_AT, TODAYS_VERSION)
+    struct.pack_into("<I", patched, CHECKSUM_AT, crc32c(patched[CHECKED_FROM:], crc32c(patched[:CHECKSUM_AT])))
+    return bytes(patched)
 
 
 @contextlib.contextmanager
@@ -182,7 +182,7 @@ def named_rightly(links: Path, folder: Path) -> Iterator[None]:
 
 
 def newest_snapshot(snapshots: SnapshotFolder, base: Snapshot | None, entries: list[Entry]) -> Snapshot | None:
-    """The newest intact snapshot that the log continues.
+    """Return the newest intact snapshot that matches the log.
 
     Raises:
         StorageError: the log is compacted, and no snapshot covers its beginning.
@@ -205,14 +205,14 @@ def newest_snapshot(snapshots: SnapshotFolder, base: Snapshot | None, entries: l
 
 
 def segment_bytes(segments: list[Path]) -> int:
-    """The capacity of the newest segment."""
+    """Return the capacity of the newest segment."""
     if not segments:
         return 64 << 20
     with segments[-1].open("rb") as stream:
         return int.from_bytes(stream.read(SEGMENT_HEAD_BYTES)[CAPACITY_AT : CAPACITY_AT + 8], "little")
 
 
-# ---------------------------------------------------------------------------------------------------- below a snapshot
+# ---------------------------------------------------------------------------------------- entries covered by a snapshot
 
 
 def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: Roster) -> tuple[int, bool]:
@@ -221,7 +221,7 @@ def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: 
     The log usually still has these entries. If it does not (a new member got the snapshot from the leader), the roster
     has the indexes at which members came and went, but not those at which they were promoted or demoted.
     """
-    changes = {one.index for one in roster.entries if one.index}
+    changes = {entry.index for entry in roster.entries if entry.index}
     index = snapshot.index
     if known.get(index, (0, 0))[0] != snapshot.term:
         known = {}  # overwritten entries of a deposed leader, or much older ones
@@ -233,26 +233,26 @@ def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: 
 def voters_are_founders(snapshot: Snapshot, roster: Roster) -> bool:
     """Whether every voter in the snapshot is a founder, so that no member was promoted."""
     founders = set(roster.base_voters)
-    removed = any(one.address is None for one in roster.entries)
+    removed = any(entry.address is None for entry in roster.entries)
     return not removed and not snapshot.outgoing and set(snapshot.voters) == founders
 
 
 def kinds(segments: list[Path], last: int) -> dict[int, tuple[int, int]]:
-    """Term and kind of the entry at an index and of those shortly before, as far as segments have them."""
-    found: dict[int, tuple[int, int]] = {}
+    """Map `last` and the indexes just before it to their term and kind, if the segments still have them."""
+    entries: dict[int, tuple[int, int]] = {}
     newest = 0
     for path in segments:
         for term, index, kind in positions(path):
-            for gone in range(index + 1, newest + 1):
-                found.pop(gone, None)
+            for overwritten in range(index + 1, newest + 1):
+                entries.pop(overwritten, None)
             newest = index
             if last - LOOKED_BACK < index <= last:
-                found[index] = (term, kind)
-    return found
+                entries[index] = (term, kind)
+    return entries
 
 
 def positions(path: Path) -> Iterator[tuple[int, int, int]]:
-    """Term, index and kind of each entry in a segment."""
+    """Yield the term, index and kind of each entry in a segment."""
     with path.open("rb") as stream:
         salt = stream.read(SEGMENT_HEAD_BYTES)[SALT_AT:CAPACITY_AT]
         while len(head := stream.read(BATCH_HEAD.size)) == BATCH_HEAD.size and head[8:16] == salt:
@@ -260,10 +260,10 @@ def positions(path: Path) -> Iterator[tuple[int, int, int]]:
             body = stream.read(size)
             if len(body) < size or crc32c(body, previous) != checksum:
                 return  # a torn write
-            at = 0
+            offset = 0
             for _ in range(count):
-                length, record, _, kind, _, _ = RECORD_HEAD.unpack_from(body, at)
+                length, record, _, kind, _, _ = RECORD_HEAD.unpack_from(body, offset)
                 if record == RECORD_ENTRY:
-                    term, index = POSITION.unpack_from(body, at + RECORD_HEAD.size)
+                    term, index = POSITION.unpack_from(body, offset + RECORD_HEAD.size)
                     yield term, index, kind
-                at += RECORD_HEAD.size + (length + 7) // 8 * 8
+                offset += RECORD_HEAD.size + (length + 7) // 8 * 8

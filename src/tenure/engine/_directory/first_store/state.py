@@ -1,7 +1,7 @@
 """A reimplementation of the first store that executes a command and returns the equivalent effects.
 
-Every command has a timestamp: the proposer's, or the next after the previous one. Expiry is checked against it. An
-expired key counts as absent, but stays until a command removes it.
+A command's timestamp is the proposer's, or the previous timestamp plus one if that is greater. Expiry is checked
+against it. An expired key counts as absent, but stays until a command removes it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 __all__ = ["FirstStore", "is_dump"]
 
-DUMP_HEAD = struct.Struct("<8sIIQQQQ")  # name, version, zero, timestamp, ceiling, how many keys, hash
+DUMP_HEAD = struct.Struct("<8sIIQQQQ")  # name, version, zero, timestamp, ceiling, key count, hash
 DUMP_ITEM = struct.Struct("<IIqQ")  # key size, value size, expiry, timestamp
 DUMP_NAME, DUMP_VERSION = b"TENUREKV", 1
 COUNTER_BITS = 16
@@ -27,7 +27,7 @@ MAX_DIGITS = 19
 
 
 def is_dump(state: bytes) -> bool:
-    """Whether a snapshot's content begins as those of the first store do."""
+    """Whether a snapshot starts with the first store's magic bytes."""
     return state[: len(DUMP_NAME)] == DUMP_NAME
 
 
@@ -36,7 +36,7 @@ class FirstStore:
 
     def __init__(self) -> None:
         self.items: dict[bytes, tuple[bytes, int]] = {}  # value, and expiry in ms (0: never)
-        self.timestamp = 0  # of the last command; 0: there was none
+        self.timestamp = 0  # the last command's timestamp, or 0 before the first command
         self.ceiling = 0  # timestamps up to here may have been used for reads
         self.effects = Effects()
 
@@ -76,19 +76,19 @@ class FirstStore:
         return ((key, value, end) for key, (value, end) in self.items.items())
 
     def apply(self, data: bytes) -> bytes:
-        """Carry out a command of the log. Returns its effects; none where the first store refused it."""
+        """Execute a logged command and return its effects, which are empty if the first store rejected it."""
         command = parse(data)
         if command is not None:
             self.timestamp = max(command.hint, self.timestamp + 1)
             self.carry_out(command)
         return self.effects.take()
 
-    # ------------------------------------------------------------------------------------------------------- one key
+    # ------------------------------------------------------------------------------------------------------ single keys
 
     def find(self, key: bytes) -> tuple[bytes, int] | None:
         """Return a key's value and expiry, as of the last command."""
-        found = self.items.get(key)
-        return None if found is None or 0 < found[1] <= self.now_ms else found
+        item = self.items.get(key)
+        return None if item is None or 0 < item[1] <= self.now_ms else item
 
     def put(self, key: bytes, value: bytes, end: int) -> None:
         """Set a key, or delete it if the expiry has already passed."""
@@ -109,8 +109,8 @@ class FirstStore:
         """Execute a command at the current timestamp."""
         match command.opcode:
             case Opcode.BATCH:
-                for one in command.arguments:
-                    nested = parse(one, inside=True)
+                for argument in command.arguments:
+                    nested = parse(argument, inside=True)
                     assert nested is not None, "the whole was checked"
                     self.carry_out(nested)
             case Opcode.SET | Opcode.CAS:
@@ -142,7 +142,7 @@ class FirstStore:
                     self.ceiling = max(self.ceiling, command.instant << COUNTER_BITS | (1 << COUNTER_BITS) - 1)
 
     def set_where(self, command: Command) -> None:
-        """SET and CAS: set the value if the condition on the old one holds."""
+        """Execute SET or CAS, which sets the key only if its current value meets the condition."""
         key, value, flags = command.arguments[0], command.arguments[-1], command.flags
         before = self.find(key)
         if command.opcode is Opcode.SET:
@@ -155,7 +155,7 @@ class FirstStore:
             self.put(key, value, before[1] if before and flags & Flag.KEEPTTL else command.instant)
 
     def append(self, key: bytes, tail: bytes) -> None:
-        """APPEND, with the first store's limit on the size of a value."""
+        """Execute APPEND, with the first store's limit on value size."""
         before = self.find(key)
         if len(tail) + (len(before[0]) if before else 0) > LONGEST_APPENDED:
             return
@@ -166,7 +166,7 @@ class FirstStore:
             self.effects.append(key, len(before[0]), tail)
 
     def add(self, key: bytes, delta: bytes) -> None:
-        """INCRBY: a value that is not a number, or would overflow, stays unchanged."""
+        """Execute INCRBY. Does nothing if the value is not a number or would overflow."""
         before = self.find(key)
         value = 0 if before is None else integer(before[0])
         if value is None:
@@ -176,7 +176,7 @@ class FirstStore:
             self.put(key, b"%d" % total, 0 if before is None else before[1])
 
     def set_end(self, command: Command) -> None:
-        """EXPIREAT and PERSIST; the instant of the latter is 0."""
+        """Execute EXPIREAT, or PERSIST, whose expiry time is 0."""
         key = command.arguments[0]
         before = self.find(key)
         if before is None or not may_end(command, before[1]):
@@ -189,7 +189,7 @@ class FirstStore:
 
 
 def may_end(command: Command, end: int) -> bool:
-    """Whether the command's condition allows changing this expiry. No expiry counts as the latest."""
+    """Whether the command's condition allows changing the expiry `end`, where 0 counts as infinitely late."""
     if end == 0 and (command.opcode is Opcode.PERSIST or command.flags & Flag.ENDING):
         return False
     if command.flags & Flag.ENDLESS:
@@ -202,8 +202,8 @@ def may_end(command: Command, end: int) -> bool:
 
 
 def integer(value: bytes) -> int | None:
-    """The number that a value spells: decimal, 64 bits, without spaces or leading zeros."""
+    """Parse a 64-bit decimal integer without spaces or leading zeros. Returns None for anything else."""
     digits = value.removeprefix(b"-")
     if not digits.isdigit() or len(digits) > MAX_DIGITS or (digits[:1] == b"0" and value != b"0"):
         return None
-    return found if LEAST <= (found := int(value)) <= MOST else None
+    return number if LEAST <= (number := int(value)) <= MOST else None

@@ -35,26 +35,26 @@ def group_nonce(cluster_id: bytes) -> int:
 
 
 def has_commands(entries: Iterable[Entry]) -> bool:
-    """Whether a log is the first store's, and not that of a state machine in Python."""
-    return any(one.kind == NORMAL and parse(one.data) is not None for one in entries)
+    """Whether a log was written by the first store rather than by a Python state machine."""
+    return any(entry.kind == NORMAL and parse(entry.data) is not None for entry in entries)
 
 
 def with_founders(source: Source) -> Iterator[NewEntry]:
     """Yield the log with its first, empty entry replaced by a founding entry.
 
     Raises:
-        StorageError: the first entry is something else.
+        StorageError: the first entry is not an empty, normal entry.
     """
-    for one in source.entries:
-        if one.index != 1:
-            yield one.term, one.index, one.data, one.kind
+    for entry in source.entries:
+        if entry.index != 1:
+            yield entry.term, entry.index, entry.data, entry.kind
             continue
-        if one.data or one.kind != NORMAL:
+        if entry.data or entry.kind != NORMAL:
             raise StorageError(
                 f"{source.folder}: its log does not begin as one of the first store", path=str(source.folder)
             )
         nonce = group_nonce(source.cluster_id)
-        yield one.term, 1, founding_payload(nonce, source.roster.base_voters, source.roster.base_learners), FOUNDING
+        yield entry.term, 1, founding_payload(nonce, source.roster.base_voters, source.roster.base_learners), FOUNDING
 
 
 def translated(entries: Iterable[NewEntry], store: FirstStore, version: int) -> Iterator[NewEntry]:

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
     from tenure.engine._directory.first_store.translation import NewEntry
 
-    Progress = Callable[[int, int], None]  # entries done, and their total
+    Progress = Callable[[int, int], None]  # (converted entries, total entries)
 
 __all__ = ["KEPT", "Upgraded", "is_first", "pending", "upgrade"]
 
@@ -54,11 +54,11 @@ class Upgraded:
     """The result of a conversion or a dry run.
 
     Attributes:
-        cluster_id: the cluster that it belongs to.
-        member_id: the member that it belongs to.
-        last_index: where its log ends.
-        keys: how many the store has there; None: the log is that of a state machine in Python.
-        kept: where the old files are; None: nothing was changed.
+        cluster_id: the directory's cluster.
+        member_id: the directory's member.
+        last_index: the index of the last log entry.
+        keys: the number of keys at that index, or None for a Python state machine.
+        kept: the folder with the old files, or None if nothing was changed.
     """
 
     cluster_id: uuid.UUID
@@ -70,10 +70,10 @@ class Upgraded:
 
 @dataclass(slots=True)
 class Translation:
-    """A directory's new log and snapshot, made while they are read."""
+    """A conversion in progress. Entries are translated lazily, as they are consumed."""
 
     source: Source
-    store: FirstStore | None  # None: the log is another state machine's, and stays
+    store: FirstStore | None  # None for a custom state machine, whose commands stay unchanged
     entries: Iterator[NewEntry]
     snapshot_version: int
 
@@ -94,15 +94,15 @@ def upgrade(
 
     Args:
         directory: the directory of a stopped member.
-        owner: the cluster and the member that it must belong to; None: any.
-        dry_run: carry everything out, and write nothing.
-        progress: called now and then with the number of entries done, and of all.
+        owner: the cluster id and member id that the directory must have, or None to skip the check.
+        dry_run: run the conversion without writing anything.
+        progress: called periodically with the number of converted entries and the total.
 
     Raises:
-        DirectoryLocked: a member runs there.
-        ForeignCluster: it does not belong to `owner`. Nothing was changed.
+        DirectoryLocked: a running member is using the directory.
+        ForeignCluster: the directory does not belong to `owner`. Nothing was changed.
         DiskFull: there is no space for the new files in addition to the old ones. Nothing was changed.
-        StorageError: it holds no member, or is damaged. Nothing was changed.
+        StorageError: the directory is damaged or has no member data. Nothing was changed.
     """
     folder = Path(directory)
     try:
@@ -112,11 +112,11 @@ def upgrade(
             return None
         with DirectoryLock(folder):
             if pending(folder):
-                about = swap.told(folder, BUILT)
-                check_owner(folder, owner, uuid.UUID(about["cluster_id"]).bytes, about["member_id"])
-                return described(about, None) if dry_run else finish(folder)
+                summary = swap.told(folder, BUILT)
+                check_owner(folder, owner, uuid.UUID(summary["cluster_id"]).bytes, summary["member_id"])
+                return described(summary, None) if dry_run else finish(folder)
             if not is_first(folder):
-                return None  # another process has converted it meanwhile
+                return None  # another process converted it first
             check_owner(folder, owner, *sources.owner_of(folder))
             return convert(folder, dry_run=dry_run, progress=progress)
     except OSError as error:
@@ -138,7 +138,7 @@ def check_owner(folder: Path, owner: tuple[bytes, int] | None, cluster_id: bytes
 
 
 def convert(folder: Path, *, dry_run: bool, progress: Progress) -> Upgraded:
-    """The caller holds the lock."""
+    """Build the new files and swap them in. The caller must hold the lock."""
     source = sources.read(folder)
     translation = translate(source)
     if dry_run:
@@ -170,9 +170,9 @@ def remove_built(folder: Path) -> None:
 
 
 def finish(folder: Path) -> Upgraded:
-    """Swap the new files in. The caller holds the lock."""
-    about = swap.exchange(folder, BUILT, belongs_to_store)
-    return described(about, folder / about["kept"])
+    """Swap the new files in. The caller must hold the lock."""
+    summary = swap.exchange(folder, BUILT, belongs_to_store)
+    return described(summary, folder / summary["kept"])
 
 
 def outcome(translation: Translation) -> dict[str, Any]:
@@ -187,7 +187,7 @@ def outcome(translation: Translation) -> dict[str, Any]:
 
 
 def described(about: dict[str, Any], kept: Path | None) -> Upgraded:
-    """Convert that summary to an `Upgraded`."""
+    """Build an `Upgraded` from the summary that `outcome` returned."""
     return Upgraded(uuid.UUID(about["cluster_id"]), about["member_id"], about["last_index"], about["keys"], kept)
 
 
@@ -230,9 +230,9 @@ def build(translation: Translation, built: Path, progress: Progress) -> None:
     with WriteAheadLog(built, source.cluster_id, source.member_id, segment_bytes=size) as log:
         if source.snapshot is not None:
             copy_snapshot(translation, SnapshotFolder(built, source.cluster_id))
-            about = source.snapshot
-            members = (about.voters, about.outgoing, about.learners, about.learners_next)
-            log.add_snapshot(0, about.index, about.term, *members, about.auto_leave)
+            snapshot = source.snapshot
+            members = (snapshot.voters, snapshot.outgoing, snapshot.learners, snapshot.learners_next)
+            log.add_snapshot(0, snapshot.index, snapshot.term, *members, snapshot.auto_leave)
         hard = source.hard
         nonce = group_nonce(source.cluster_id)
         log.add(0, hard=(hard.term, hard.vote, hard.commit, hard.promise_bound_ns, 0, nonce, 0, 0))
@@ -246,25 +246,25 @@ def build(translation: Translation, built: Path, progress: Progress) -> None:
 
 
 def copy_snapshot(translation: Translation, into: SnapshotFolder) -> None:
-    """Convert the store's snapshot, or copy that of another state machine unchanged."""
+    """Convert the store's snapshot, or copy a custom state machine's snapshot unchanged."""
     source, store = translation.source, translation.store
-    about = source.snapshot
-    assert about is not None
+    snapshot = source.snapshot
+    assert snapshot is not None
     if store is None:
-        source.snapshots.copy(0, about.index, about.term, into, about)
+        source.snapshots.copy(0, snapshot.index, snapshot.term, into, snapshot)
         return
     size = sum(len(key) + len(value) for key, value, _ in store.contents())
     state = dump(store.contents(), size, version=translation.snapshot_version, time_ms=store.time_ms)
-    into.write(0, about, state)
+    into.write(0, snapshot, state)
 
 
 def batches(entries: Iterator[NewEntry]) -> Iterator[tuple[int, list[NewEntry]]]:
     """Yield the running entry count and the next batch to write."""
     batch: list[NewEntry] = []
     size = done = 0
-    for one in entries:
-        batch.append(one)
-        size += len(one[2])
+    for entry in entries:
+        batch.append(entry)
+        size += len(entry[2])
         done += 1
         if size >= BATCH_BYTES or len(batch) >= BATCH_ENTRIES:
             yield done, batch
