@@ -1,1 +1,1 @@
-"""Code that is only used to develop tenure: test drivers, fuzz targets and the proof build, which alone ships."""
+"""Development code: test drivers, fuzz targets and the proof build. Only the proof build is shipped."""

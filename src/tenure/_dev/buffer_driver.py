@@ -1,4 +1,4 @@
-"""What Python uses of `buffer_driver.pyx`."""
+"""The Python exports of `buffer_driver.pyx`."""
 
 # ruff: noqa: F401
 from tenure._dev.compiled import ByteBuffer

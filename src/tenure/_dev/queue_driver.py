@@ -1,4 +1,4 @@
-"""What Python uses of `queue_driver.pyx`."""
+"""The Python exports of `queue_driver.pyx`."""
 
 # ruff: noqa: F401
 from tenure._dev.compiled import PointerQueue

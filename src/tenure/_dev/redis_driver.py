@@ -1,4 +1,4 @@
-"""What Python uses of `redis_driver.pyx`."""
+"""The Python exports of `redis_driver.pyx`."""
 
 # ruff: noqa: F401
 from tenure._dev.compiled import RedisDriver

@@ -1,4 +1,4 @@
-"""What Python uses of `resp_driver.pyx`."""
+"""The Python exports of `resp_driver.pyx`."""
 
 # ruff: noqa: F401
 from tenure._dev.compiled import ProtocolError, RequestParser, encode_reply, format_integer, parse_integer

@@ -1,4 +1,4 @@
-"""What Python uses of `tree_stress.pyx`."""
+"""The Python exports of `tree_stress.pyx`."""
 
 # ruff: noqa: F401
 from tenure._dev.compiled import HeldMap, NumberQueue, VersionedMap, slabs_taken, store_fault

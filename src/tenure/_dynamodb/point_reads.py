@@ -1,4 +1,4 @@
-"""What Python uses of `point_reads.pyx`."""
+"""The Python exports of `point_reads.pyx`."""
 
 # ruff: noqa: F401
 from tenure._dynamodb.compiled import Layout, PointReads

@@ -1,4 +1,4 @@
-"""What Python uses of `tls.pyx`."""
+"""The Python exports of `tls.pyx`."""
 
 # ruff: noqa: F401
 from tenure._net.compiled import (

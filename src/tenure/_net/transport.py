@@ -1,4 +1,4 @@
-"""What Python uses of `transport.pyx`."""
+"""The Python exports of `transport.pyx`."""
 
 # ruff: noqa: F401
 from tenure._net.compiled import CLOSE_REASON_NAMES

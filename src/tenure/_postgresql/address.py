@@ -51,9 +51,9 @@ class Address:
     The source of connections is a URL, a mapping of libpq's parameters, or a function that returns a connection.
 
     Attributes:
-        parameters: libpq's connection parameters; None if a function makes the connections.
+        parameters: libpq's connection parameters, or None if a function opens the connections.
         password_file: a file that is read for each connection, so that the password can be rotated.
-        other_passwords: those to try if the server refuses the last one that it accepted, in this order.
+        other_passwords: fallback passwords, tried in order if the server rejects the one that last worked.
     """
 
     def __init__(
@@ -64,10 +64,10 @@ class Address:
     ) -> None:
         self.password_file = password_file
         self._has_connected = False
-        self._first_host = 0  # of a list of hosts
+        self._first_host = 0  # index into the host list
         self.other_passwords: Sequence[str] = ()
         self._accepted_password: str | None = None
-        self._diagnosis: tuple[str, errors.ServerError] | None = None  # the last diagnosed login error, by its message
+        self._diagnosis: tuple[str, errors.ServerError] | None = None  # (libpq's message, its diagnosis)
         self.name = name
         self.schema = schema_of(name)
         self._function = source if callable(source) else None
@@ -78,16 +78,16 @@ class Address:
             self.parameters.pop("password", None)
 
     def __str__(self) -> str:
-        if (given := self.parameters) is None:
+        if (parameters := self.parameters) is None:
             return f"the store {self.name!r} in PostgreSQL"
-        user, port = given.get("user"), given.get("port")
-        server = f"{f'{user}@' if user else ''}{given.get('host', '')}{f':{port}' if port else ''}"
-        return f"the store {self.name!r} in postgresql://{server}/{given.get('dbname', '')}"
+        user, port = parameters.get("user"), parameters.get("port")
+        server = f"{f'{user}@' if user else ''}{parameters.get('host', '')}{f':{port}' if port else ''}"
+        return f"the store {self.name!r} in postgresql://{server}/{parameters.get('dbname', '')}"
 
     def connect_timeout_s(self, factor: int) -> int:
         """Return the connect timeout per host: the user's setting, or else the default multiplied by `factor`."""
-        own = self._own_timeout() or ""
-        return int(own) if own.isdecimal() and int(own) else CONNECT_S * factor
+        configured = self._own_timeout() or ""
+        return int(configured) if configured.isdecimal() and int(configured) else CONNECT_S * factor
 
     def _own_timeout(self) -> str | None:
         return (self.parameters or {}).get("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT"))
@@ -99,41 +99,42 @@ class Address:
 
     @property
     def may_choose_host(self) -> bool:
-        """Whether there are several hosts, and the user has not said which kind of server to take."""
+        """Whether there are several hosts and the user has not set `target_session_attrs`."""
         return self.has_several_hosts and TARGET not in (self.parameters or {}) and TARGET_VARIABLE not in os.environ
 
     def begin_at(self, reached: tuple[str, str, str], *, skip: int = 0) -> None:
-        """Have the next attempt begin `skip` hosts after the one with this name, numeric address and port."""
+        """Start the next connection attempt `skip` hosts after `reached`, a (name, numeric address, port) tuple."""
         lists = [(self.parameters or {}).get(name, "").split(",") for name in HOST_LISTS]
         for at in range(max(map(len, lists))):
             if all(
-                len(given) <= max(at, 1) or given[at] in {"", one} for given, one in zip(lists, reached, strict=True)
+                len(configured) <= max(at, 1) or configured[at] in {"", actual}
+                for configured, actual in zip(lists, reached, strict=True)
             ):
                 self._first_host = at + skip
                 return
 
     def writable_hosts(self) -> Iterator[Address]:
-        """Yield an address for each host, in the order of the next attempt. Only a writable host accepts it."""
+        """Yield one address per host, in connection order. Each connects only if its host is writable."""
         given = self.parameters or {}
         lists = {name: given[name].split(",") for name in HOST_LISTS if name in given}
         for at in range(self._first_host, self._first_host + max(map(len, lists.values()))):
-            one = copy.copy(self)
-            one.parameters = given | {name: values[at % len(values)] for name, values in lists.items()}
-            one.parameters[TARGET] = "read-write"
-            yield one
+            address = copy.copy(self)
+            address.parameters = given | {name: values[at % len(values)] for name, values in lists.items()}
+            address.parameters[TARGET] = "read-write"
+            yield address
 
     def connect(self, factor: int = 1, *, is_brief: bool = False) -> psycopg.Connection[Any]:
         """Open a connection, or raise `ServerError`. This blocks, and may call the application's function.
 
-        `factor` multiplies the default connect timeout. With `is_brief`, the user's own timeout does not count.
+        `factor` multiplies the default connect timeout. With `is_brief`, the user's own timeout is ignored.
         """
         if self.parameters is None:
             return self._checked(None)
         parameters = self._completed(self.parameters, factor) | ({"connect_timeout": CONNECT_S} if is_brief else {})
         if not self.other_passwords or self.password_file is not None:
             return self._checked(parameters)
-        own = parameters.get("password")
-        *earlier, last = dict.fromkeys([self._accepted_password or own, *self.other_passwords, own])
+        configured = parameters.get("password")
+        *earlier, last = dict.fromkeys([self._accepted_password or configured, *self.other_passwords, configured])
         for password in earlier:
             try:
                 return self._checked(parameters | {"password": password})
@@ -183,14 +184,14 @@ class Address:
             return psycopg.connect(**parameters)
         assert self._function is not None
         if isinstance(connection := self._function(), psycopg.Connection):
-            connection.commit()  # commits any settings that the function has made
+            connection.commit()  # keep any settings that the function changed
         return connection
 
     def _error_of(self, error: psycopg.Error, parameters: dict[str, Any] | None) -> errors.ServerError:
         failure = errors.of_connecting(text := str(error))
         if isinstance(error, psycopg.errors.ConnectionTimeout):
             return errors.Silence(str(failure))
-        # Only `open` needs to know whether the cause lasts, so a running instance spares the server the second login.
+        # Diagnosis costs a second login, and only `open` needs to know whether the failure is permanent.
         if failure.error is not None or parameters is None or error.pgconn is None or self._has_connected:
             return failure
         if self._diagnosis is None or self._diagnosis[0] != text:
@@ -201,24 +202,24 @@ class Address:
 def parameters_of(url: str) -> dict[str, str]:
     """Parse a URL into libpq's parameters. Errors omit libpq's message, which would quote the password."""
     try:
-        found = {name: str(value) for name, value in conninfo_to_dict(url.strip()).items()}
+        parameters = {name: str(value) for name, value in conninfo_to_dict(url.strip()).items()}
     except (psycopg.Error, ValueError):
-        found = None
-    if found is None:
+        parameters = None
+    if parameters is None:
         refuse_unknown_parameter(url)
     # With an unescaped character in the password, a part of it would appear as the host, the port or the database.
     if (
-        found is None
-        or "@" in found.get("host", "").lstrip("@") + found.get("dbname", "")
-        or not re.fullmatch(r"[\d,]*", found.get("port", ""))
+        parameters is None
+        or "@" in parameters.get("host", "").lstrip("@") + parameters.get("dbname", "")
+        or not re.fullmatch(r"[\d,]*", parameters.get("port", ""))
     ):
         raise refuse("url", NOT_A_URL)
-    return found
+    return parameters
 
 
 def refuse_unknown_parameter(url: str) -> None:
     """Raise `InvalidArgument` for a URL parameter that libpq does not know, unless it may be part of a password."""
-    known = {one.keyword.decode() for one in psycopg.pq.Conninfo.get_defaults()} | {"ssl", "requiressl"}
+    known = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()} | {"ssl", "requiressl"}
     for pair in url.partition("?")[2].split("&"):
         name = unquote(pair.partition("=")[0])
         if "password" in name or not re.fullmatch(r"[A-Za-z_]+", name):

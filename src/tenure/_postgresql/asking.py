@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 __all__ = ["CLOSING_S", "ask", "ask_async", "await_first_copy", "end"]
 
-GRACE_S = 0.15  # to await the log row that cancels a request; a call ends at most 0.2 s after its timeout
+GRACE_S = 0.15  # time to wait for the row that cancels a request; a call overruns its timeout by at most 0.2 s
 OPENING_S = 3.0  # how long `open` waits without any progress
 CLOSING_S = 30.0  # how long `close` waits for pending writes and a snapshot
 
@@ -64,17 +64,17 @@ async def ask_async(instance: Instance, request: bytes, limit_s: float, *, is_re
 
 
 def result_of(call: Call, instance: Instance) -> bytes:
-    if isinstance(found := call.outcome, bytes):
-        return found
-    if found is None:  # after a signal handler's fork, the parent goes on with the call
+    if isinstance(outcome := call.outcome, bytes):
+        return outcome
+    if outcome is None:  # if a signal handler forked, the parent is still running this call
         raise late_error(instance.diagnosis(), is_sent=not call.withdraw() or not instance.here[0])
-    raise late_error(instance.diagnosis(), is_sent=False) if type(found) is Timeout and call.is_forsaken else found
+    raise late_error(instance.diagnosis(), is_sent=False) if type(outcome) is Timeout and call.is_forsaken else outcome
 
 
 def await_first_copy(instance: Instance) -> None:
     """Block until the instance has loaded its local copy of the store, has failed, or makes no more progress.
 
-    An outage raises nothing. A configuration error, such as a wrong password, is raised.
+    Configuration errors, such as a wrong password, are raised. Outages are not.
     """
     notifier, helper = Notifier(), background()
     call = Call(b"", notifier.notify, is_read=True)

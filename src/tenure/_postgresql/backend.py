@@ -42,8 +42,8 @@ if TYPE_CHECKING:
 
 __all__ = ["InstanceBackend", "traits_of"]
 
-WRITE_PAUSE_S = 1.0  # between a rate limiter's writes: rule 25 of docs/internals/design/0020-postgresql.md
-MAX_READ_PAUSE_S = 0.25  # each read is a statement of the application's database
+WRITE_PAUSE_S = 1.0  # pause between a rate limiter's writes (rule 25)
+MAX_READ_PAUSE_S = 0.25  # each read runs a statement on the application's database
 
 
 def traits_of(terms: Terms) -> Traits:
@@ -52,7 +52,7 @@ def traits_of(terms: Terms) -> Traits:
         max_read_pause_s=MAX_READ_PAUSE_S,
         write_pause_s=WRITE_PAUSE_S,
         poll_interval_s=terms.poll_interval_s,
-        replica_lag_s=math.inf,  # the copy follows the log only while reads ask for that
+        replica_lag_s=math.inf,  # the copy only catches up when a read requires it
         counts_wall_clock=True,
         may_lose_renewals=True,
         read_only_errors=(Refused, DiskFull, Unauthorized),
@@ -85,7 +85,7 @@ class InstanceBackend(Backend):
 
     @property
     def data_scope(self) -> tuple[str, ...]:
-        """See `Backend`. Any two URLs may lead to one database, so only the store's name counts."""
+        """Identifies the data by store name alone, since different URLs can point to the same database."""
         return ("postgresql", self._terms.address.name)
 
     def _begin(self) -> Local:
@@ -101,7 +101,7 @@ class InstanceBackend(Backend):
         if self._cell.reader is not local.view:
             self._cell.freshness_offset = local.instance.copy.shown.freshness_offset
             self._cell.reader = local.view
-            if self._is_closed:  # by another thread, meanwhile
+            if self._is_closed:  # another thread closed the store in the meantime
                 self._cell.reader = None
         return local
 
@@ -111,7 +111,7 @@ class InstanceBackend(Backend):
         return self._local().instance
 
     def attach(self) -> None:
-        """Create this process's `Instance` unless it exists. Raises `Closed` if the store was closed."""
+        """Create this process's `Instance` if necessary. Raises `Closed` if the store was closed."""
         self._local()
 
     def check(self) -> None:
@@ -161,7 +161,7 @@ class InstanceBackend(Backend):
         return await self._ask_async(request, timeout_s, is_read=False)
 
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
-        """Run a Redis command that only reads on the up-to-date copy, and return the decoded reply."""
+        """Run a read-only Redis command on the up-to-date copy, and return the decoded reply."""
         with as_a_read():
             return outcome(self._ask(encode(command), timeout_s, is_read=True))
 
@@ -208,20 +208,20 @@ class InstanceBackend(Backend):
 
         Returns the highest allowed kind of effect before and after, and whether the upgrade allowed seamless epochs.
         """
-        instance, deadline, found = self.instance, now_s() + self._timeout_s, list[tuple[int, bool, bool]]()
-        while not found or not found[-1][2]:
+        instance, deadline, states = self.instance, now_s() + self._timeout_s, list[tuple[int, bool, bool]]()
+        while not states or not states[-1][2]:
             self.fence(deadline)
             instance.author.raises_kinds = True
             if (ledger := instance.copy.ledger) is not None:
-                found.append((ledger.kinds, ledger.allows_seamless, is_upgraded(ledger)))
-        return found[0][0], found[-1][0], not found[0][1]
+                states.append((ledger.kinds, ledger.allows_seamless, is_upgraded(ledger)))
+        return states[0][0], states[-1][0], not states[0][1]
 
 
 class InstanceMonitor(Monitor[InstanceBackend]):
     """The `Monitor` of a store in PostgreSQL: reports the status and metrics of this process's instance."""
 
     def diagnosis(self) -> str:
-        """Return why calls get no answer, as a suffix for an error message; "" if this process has no instance yet."""
+        """Explain why calls go unanswered, as an error message suffix. Empty if this process has no instance yet."""
         return "" if (local := self.backend._locals.if_made()) is None else local.instance.diagnosis()
 
     def overview(self) -> Overview:
@@ -229,7 +229,7 @@ class InstanceMonitor(Monitor[InstanceBackend]):
         return report.overview_of(self.backend._locals.get().instance)
 
     def metrics(self) -> Sequence[Metric]:
-        """Return the instance's metrics without waiting; none if the store was closed."""
+        """Return the instance's metrics without blocking, or an empty sequence if the store is closed."""
         return () if self.backend._is_closed else report.metrics_of(self.backend.instance)
 
     def count(self) -> int:

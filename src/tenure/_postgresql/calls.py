@@ -29,7 +29,7 @@ __all__ = ["MAX_REQUEST_BYTES", "MAX_VALUE_BYTES", "Call", "Calls", "late_error"
 MAX_VALUE_BYTES = 32 << 20  # the same as in a Raft group
 MAX_REQUEST_BYTES = MAX_VALUE_BYTES + (60 << 10)
 BATCH_CALLS, BATCH_BYTES = 500, 1 << 19
-FORSAKEN_S = 5.0  # how long an instance tries to cancel a request whose caller has left
+FORSAKEN_S = 5.0  # how long an instance keeps trying to cancel an abandoned request
 SENT, WITHDRAWN = "sent", "withdrawn"
 PAUSED = "no lock is granted for failover_pause_s after PostgreSQL's primary has changed: wait longer"
 
@@ -55,12 +55,12 @@ def late_error(diagnosis: str, *, is_sent: bool) -> TenureError:
 class Call:
     """One request and its progress.
 
-    The caller's thread creates the call, may withdraw it, and reads its outcome. Only the background thread does the
-    rest.
+    The caller's thread creates the call, may withdraw it, and reads its outcome. Everything else happens on the
+    background thread.
 
     Attributes:
         request: the encoded request; empty for a fence.
-        is_read: whether the request only reads. It then needs no row, unless it meets an expired key.
+        is_read: whether the request is read-only. A read needs no row unless it encounters an expired key.
         leases: a bit mask of the key prefixes (option `read_mostly`) for which the caller wants read leases: the right
             to read their keys from memory for a while.
         outcome: the store's answer, or the error; None while the call is pending.
@@ -103,7 +103,7 @@ class Call:
         return self._decision.setdefault(None, SENT) is SENT
 
     def mark_unsent(self) -> None:
-        """Undo `mark_sent`, because the only statement that carried the request stored nothing of it."""
+        """Undo `mark_sent`, because the only statement that carried the request did not store it."""
         self._decision.clear()
 
     @property
@@ -143,7 +143,7 @@ class Calls:
 
     Attributes:
         reads: the reads and fences, which wait until the copy is up to date.
-        writes: all other calls by their ids, in order of arrival.
+        writes: all other calls, keyed by id, in order of arrival.
     """
 
     def __init__(self) -> None:
@@ -176,7 +176,8 @@ class Calls:
     def front(self) -> tuple[list[Call], float]:
         """Return the batch of writes for the next row, and the earliest time at which a call needs a statement.
 
-        The batch has only the first waiter of each lock. Abandoned calls that cannot or need not be cancelled end here.
+        The batch includes only the first waiter for each lock. Abandoned calls that cannot or need not be cancelled are
+        failed here.
         """
         now, due_at = now_s(), 0.0 if self.reads else math.inf
         chosen: list[Call] = []

@@ -26,11 +26,11 @@ logger = get_logger("tenure.postgresql")
 
 DRIFT = 1 / 8  # the fraction by which a lease clock may run fast or slow
 SLACK_MS, MAX_SLACK_MS = 250, 5000
-STEP_MS = 250  # a step of the database's clock up to this size passes unnoticed
-RECENT_MS = 1000  # over a longer time, a drifting lease clock could hide a step
-BLURRED_MS = 100  # a reply that took this much longer than usual says little about the clock
-BYTES_PER_MS = 2000  # a large row gets more slack, for its transfer
-CAUTION = 0.999  # so that a slightly fast clock puts no row ahead of the database
+STEP_MS = 250  # smaller jumps of the database's clock go undetected
+RECENT_MS = 1000  # over longer intervals, lease clock drift could hide a jump
+BLURRED_MS = 100  # a reply this much slower than usual is too imprecise as a clock reading
+BYTES_PER_MS = 2000  # a large row gets extra slack for its transfer time
+CAUTION = 0.999  # keeps a slightly fast local clock from timestamping a row ahead of the database
 
 
 class Instant(NamedTuple):
@@ -79,7 +79,7 @@ class GroupTime:
         if last.skew_ms != self._logged_skew_ms:
             self.is_known = self.is_known and last.skew_ms == self.skew_ms
             self.skew_ms = self._logged_skew_ms = last.skew_ms
-        if is_blurred:  # if replies stay this slow, the usual round trip soon adapts
+        if is_blurred:  # if replies stay this slow, the round-trip estimate soon adapts
             return
         if (step_ms := self._step_ms(clock_ms, sent, last)) > self._unnoticed_ms() and last.time_ms:
             self.skew_ms += step_ms
@@ -132,9 +132,10 @@ class GroupTime:
         return self.slack_ms(size) + self._unnoticed_ms()
 
     def note_append(self, took_s: float, *, was_in_time: bool) -> None:
-        """Raise the slack after a row was refused as late, or reset it after a row was in time.
+        """Increase the slack after a row was rejected as late, or reset it after a row arrived in time.
 
-        Two slow statements in a row indicate a queue, as in a connection pooler. One alone may be a frozen process.
+        Two consecutive slow statements suggest queueing, as in a connection pooler. A single one may just mean that
+        this process was paused.
         """
         self._doublings = 0 if was_in_time else min(self._doublings + 1, 5)
         self._queued_ms = 0 if was_in_time else 3 * min(int(took_s * 1000), self._round_trips[-1])

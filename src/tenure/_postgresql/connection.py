@@ -1,7 +1,7 @@
 """`Connection`: runs SQL on PostgreSQL without blocking the event loop, one simple Query message at a time.
 
-A connection keeps no session state, so a pooler in transaction mode works. It never cancels a statement. If no reply
-comes, the connection is closed and the outcome stays unknown; the server ends the statement by `statement_timeout`.
+A connection keeps no session state, so it works with a pooler in transaction mode. Statements are never cancelled. If
+no reply arrives, the connection is closed, the outcome is unknown, and `statement_timeout` aborts the statement.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ class Connection:
     """A non-blocking libpq connection, bound to the event loop that created it. Failures raise `ServerError`.
 
     Attributes:
-        made_at: when the connection was made, by `now_s`.
+        made_at: the `now_s` time at which the connection was opened.
         reached: the server's name, numeric address and port.
-        is_open: False once the connection is closed, also if the server closed it between two statements.
+        is_open: False once the connection is closed, including by the server between statements.
     """
 
     def __init__(self, connection: psycopg.Connection[Any]) -> None:
@@ -55,7 +55,7 @@ class Connection:
 
     @classmethod
     async def to(cls, address: Address, factor: int, *, is_brief: bool = False) -> Connection:
-        """Connect in another thread, since resolving a name blocks. The other arguments are `Address.connect`'s."""
+        """Connect in another thread, since name resolution blocks. See `Address.connect` for the arguments."""
         limit_s, is_awaited = CONNECTING_S + 2 * address.connect_timeout_s(factor), True
 
         def connect() -> psycopg.Connection[Any]:
@@ -84,11 +84,11 @@ class Connection:
 
     @property
     def has_become_read_only(self) -> bool:
-        """Whether the server has reported that the session is read-only, which it does from version 14 on."""
+        """Whether the server has reported the session as read-only. Only PostgreSQL 14 and later report this."""
         return self.is_open and self._pq.parameter_status(b"default_transaction_read_only") == b"on"
 
     def refuse(self, address: Address) -> None:
-        """Close the connection, and have the next one made to another of the address's hosts."""
+        """Close the connection, and make the next attempt start with a different host."""
         address.begin_at(self.reached, skip=1)
         self.close()
 
@@ -96,7 +96,7 @@ class Connection:
         """Run SQL, and return the last result set, or None. Raises `Silence` if nothing arrives for `silence_s`."""
         self._is_busy = True
         try:
-            found, failure = await self._results(text, silence_s)
+            rows, failure = await self._results(text, silence_s)
         except BaseException as error:
             self.close()
             if isinstance(error, psycopg.Error):
@@ -107,10 +107,10 @@ class Connection:
             self.close()
         if failure is not None:
             raise server_error_of(failure, is_open=self.is_open)
-        return found
+        return rows
 
     async def _results(self, text: bytes, silence_s: float) -> tuple[PGresult | None, PGresult | None]:
-        pq, found, failure = self._pq, None, None
+        pq, rows, failure = self._pq, None, None
         pq.send_query(text)
         while pq.flush():
             self._loop.add_writer(self._socket, self._notice)
@@ -122,9 +122,9 @@ class Connection:
             while pq.is_busy():
                 await self._wait(silence_s)
             if (result := pq.get_result()) is None:
-                return found, failure
+                return rows, failure
             if (status := result.status) == TUPLES:
-                found = result
+                rows = result
             elif status == FAILED:
                 failure = failure or result
 

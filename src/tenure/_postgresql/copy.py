@@ -49,10 +49,10 @@ class Copy:
         self.leases = Leases(prefixes)
         self._was_cut = False  # the log was only trimmed, so `left` is merely behind
         self._answered: collections.OrderedDict[int, int] = collections.OrderedDict()  # request id -> row number
-        self._seen_after = 0  # all answers of later rows are known
+        self._seen_after = 0  # every answer in the rows after this one is in `_answered`
 
     async def load(self, number: int, row_hash: bytes, summary: bytes, pieces: AsyncIterable[bytes] | None) -> None:
-        """Load the snapshot of row `number`. For a new store, it has no `summary` (encoded ledger) and no chunks."""
+        """Load the snapshot taken at row `number`. A new store has no `summary` (encoded ledger) and no chunks."""
         ledger = Ledger(number, row_hash, Row.decode(summary) if summary else Row(0, 0, 0))
         left = self.left if self._was_cut else None
         is_later = left is not None and left.epoch.is_continued_by(ledger.epoch) and left.number < number
@@ -61,8 +61,8 @@ class Copy:
         if pieces is not None:
             loading = driver.loading()
             try:
-                async for piece in pieces:
-                    loading.feed(piece)
+                async for chunk in pieces:
+                    loading.feed(chunk)
                 driver.adopt(loading)
             except ValueError:
                 raise Unknown("a snapshot that is damaged, or of a later format") from None
@@ -100,7 +100,7 @@ class Copy:
         ledger, row = self.ledger, decoded or Row.decode(body)
         assert ledger is not None
         try:
-            if row.epoch is not None and row.epoch.version != self.driver.version:  # else this is a second attempt
+            if row.epoch is not None and row.epoch.version != self.driver.version:  # they are equal on a retry
                 self.driver.jump(row.epoch.version, is_seamless=bool(row.epoch.continues))
             if row.effects:
                 self.driver.apply(row.effects)
@@ -126,8 +126,8 @@ class Copy:
     async def show(self) -> None:
         """Let readers see the state that was reloaded after lost rows, by copying it from `driver` into `shown`."""
         loading = self.shown.loading()
-        for piece in self.driver.dump():
-            loading.feed(piece)
+        for chunk in self.driver.dump():
+            loading.feed(chunk)
             await asyncio.sleep(0)
         self.shown.adopt(loading)
         self.left, self.driver = None, self.shown
@@ -141,7 +141,7 @@ class Copy:
     def may_evaluate(self, post: Post, now_ms: int) -> bool:
         """Whether this process may execute `post`, a pending request of another process (rule 5).
 
-        The request must be certainly unanswered, unexpired, and of the current epoch.
+        The request must be known to be unanswered, must not have expired, and must belong to the current epoch.
         """
         assert self.ledger is not None
         is_open = post.id not in self._answered and post.after >= self._seen_after

@@ -30,7 +30,7 @@ __all__ = [
 ]
 
 BUSY = "55P03"  # lock_not_available
-CANCELLED = "57014"  # as by statement_timeout
+CANCELLED = "57014"  # query_canceled, for example by statement_timeout
 READ_ONLY = "25006"
 NO_KEY = "the store's tables have no primary key: wait for their restore to end"
 NO_FUNCTION = "42883"
@@ -56,7 +56,7 @@ WRONG_TLS = re.compile(
     r"server does not support SSL|certificate file .* does not exist|could not (read|load) .*(certificate|key) file"
     r"|certificate verify failed|does not match host name|private key file .* has group or world access"
 )
-WRONG_OPTION_STATES = {"42704", "42601", "22023", "55P02"}  # of a setting in `options`
+WRONG_OPTION_STATES = {"42704", "42601", "22023", "55P02"}  # SQLSTATEs for an invalid setting in `options`
 
 
 class ServerError(Exception):
@@ -91,24 +91,24 @@ def of_connecting(text: str, state: str = "") -> ServerError:
 
     The server's part of the message may be in any language, so pass its SQLSTATE as `state` if that is known.
     """
-    said = one_line(text).removeprefix("connection failed: ")
+    detail = one_line(text).removeprefix("connection failed: ")
     if REFUSED_ACCESS.search(text) or state == "42501":
-        return ServerError(f"the login was refused ({said}): allow this role to connect from here", Unauthorized)
+        return ServerError(f"the login was refused ({detail}): allow this role to connect from here", Unauthorized)
     if REFUSED_LOGIN.search(text) or state.startswith("28"):
-        return ServerError(f"the login was refused ({said}): correct the user or the password", Unauthorized)
+        return ServerError(f"the login was refused ({detail}): correct the user or the password", Unauthorized)
     if NO_DATABASE.search(text) or state == "3D000":
-        return ServerError(f"the database is missing ({said}): create it, or correct its name", InvalidArgument)
+        return ServerError(f"the database is missing ({detail}): create it, or correct its name", InvalidArgument)
     if WRONG_OPTION.search(text) or state in WRONG_OPTION_STATES:
-        return wrong_option(said)
+        return wrong_option(detail)
     if WRONG_TLS.search(text):
         return ServerError(
-            f"TLS cannot be used as asked ({said}): correct sslmode or the certificates", InvalidArgument
+            f"TLS cannot be used as asked ({detail}): correct sslmode or the certificates", InvalidArgument
         )
     if "too many" in text or "connection slots" in text or "no more connections" in text or state == "53300":
-        return ServerError(f"the server has no free connection ({said}): use shared=True, or a pooler")
+        return ServerError(f"the server has no free connection ({detail}): use shared=True, or a pooler")
     if "hot standby mode" in text:
         return ServerError(STANDBY)
-    return ServerError(f"the server cannot be reached ({said}): {UNREACHABLE}")
+    return ServerError(f"the server cannot be reached ({detail}): {UNREACHABLE}")
 
 
 def wrong_option(said: str) -> ServerError:
@@ -119,13 +119,16 @@ def wrong_option(said: str) -> ServerError:
 
 
 def unsupported(lack: str, state: str | None = None) -> ServerError:
-    """Return the error for a server that cannot keep a store."""
+    """Return the error for a server that lacks a feature the store needs."""
     return ServerError(f"the server is not supported ({lack}): use PostgreSQL 12 or later", InvalidArgument, state)
 
 
 @contextlib.contextmanager
 def lacking_features(states: Container[str | None]) -> Iterator[None]:
-    """Report these failures as an unsupported server. The statement must need nothing of the store's schema."""
+    """Report the SQLSTATEs in `states` as an unsupported server.
+
+    The statement must not depend on the store's schema.
+    """
     try:
         yield
     except ServerError as error:
@@ -139,27 +142,27 @@ def of_statement(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
 
     A pooler's errors have the class 08, and leave the statement's outcome unknown.
     """
-    said, known = one_line(text), state if is_rolled_back and not state.startswith("08") else None
+    detail, known_state = one_line(text), state if is_rolled_back and not state.startswith("08") else None
     if state == "53100":
-        return ServerError(f"the server's disk is full ({said}): make room there", DiskFull, known)
+        return ServerError(f"the server's disk is full ({detail}): make room there", DiskFull, known_state)
     if state == "42501":
-        return ServerError(f"a permission is missing ({said}): {GRANT}", Unauthorized, known)
+        return ServerError(f"a permission is missing ({detail}): {GRANT}", Unauthorized, known_state)
     if state == READ_ONLY:
         remedy = "after a switchover, point the address at the new primary; otherwise make it writable"
-        return ServerError(f"the database is read-only ({said}): {remedy}", Refused, known)
+        return ServerError(f"the database is read-only ({detail}): {remedy}", Refused, known_state)
     if state == BUSY:
         text = "another instance's write takes long to commit, or the tables are locked"
-        return ServerError(f"{text}: check the server's disk, its standbys and pg_locks", None, known)
+        return ServerError(f"{text}: check the server's disk, its standbys and pg_locks", None, known_state)
     if state == CANCELLED:
-        return Silence(f"a statement took too long ({said}): check the server's load and pg_locks", None, known)
+        return Silence(f"a statement took too long ({detail}): check the server's load and pg_locks", None, known_state)
     if state in UNSUPPORTED:
-        return unsupported(said, known)
+        return unsupported(detail, known_state)
     if state == "42P10":  # no unique index fits an ON CONFLICT clause
-        return ServerError(NO_KEY, None, known)
+        return ServerError(NO_KEY, None, known_state)
     if state in MISSING:
         remedy = "restore it, or restart this process for an empty store"
-        return ServerError(f"the store's schema has disappeared ({said}): {remedy}", None, known)
-    # A pooler logs in with the first statement.
+        return ServerError(f"the store's schema has disappeared ({detail}): {remedy}", None, known_state)
+    # A pooler only logs in to the server at the first statement, so login errors can surface here.
     if NO_DATABASE.search(text) or REFUSED_LOGIN.search(text) or state.startswith(("28", "3D")):
         return of_connecting(text, state)
-    return ServerError(f"the server has failed a statement ({said}): see its log", None, known)
+    return ServerError(f"the server has failed a statement ({detail}): see its log", None, known_state)

@@ -50,25 +50,25 @@ class Installer:
 
     @property
     def is_due(self) -> bool:
-        """Whether the present connection was not checked yet."""
+        """Whether the current connection still needs to be checked."""
         return self._checked != self._tables.session.connections
 
     def doubt(self) -> None:
-        """Mark the present connection as unchecked, so that `is_due` is true."""
+        """Mark the current connection as unchecked, so that `is_due` is true."""
         self._checked = 0
 
     async def vet(self, tables: Tables) -> Findings:
-        """Check that `tables` reach a primary that has the store, or may get it. Changes nothing."""
-        found = await tables.inspect()
-        if found.is_standby:
+        """Check that `tables` is connected to a primary on which the store exists or can be created. Read-only."""
+        findings = await tables.inspect()
+        if findings.is_standby:
             raise ServerError(STANDBY)
-        if found.exists and not found.has_key:
+        if findings.exists and not findings.has_key:
             raise ServerError(NO_KEY)
-        if not found.exists and self._has_seen_store:
+        if not findings.exists and self._has_seen_store:
             raise ServerError(GONE)
-        if found.is_renamed and not (found.is_owner and found.is_writable):
+        if findings.is_renamed and not (findings.is_owner and findings.is_writable):
             raise ServerError(RENAMED.format(self._command), InvalidArgument)
-        return found
+        return findings
 
     async def check(self, *, is_new_server: bool) -> None:
         """Check the server and the schema, and create or upgrade the schema if needed.
@@ -78,28 +78,28 @@ class Installer:
         self.doubt()
         number = self._tables.session.connections
         try:
-            found = await self.vet(self._tables)
+            findings = await self.vet(self._tables)
         except ServerError as error:
             if str(error) == STANDBY:
                 self._tables.session.refuse()
             raise
-        if found.is_renamed:  # its functions would use the tables of the former name
+        if findings.is_renamed:  # the functions still refer to the old schema name
             await self._tables.install()
-            found = await self._tables.inspect()
-        has_snapshot = has_marker = found.exists
-        if found.exists and (is_new_server or found.is_outdated):
+            findings = await self._tables.inspect()
+        has_snapshot = has_marker = findings.exists
+        if findings.exists and (is_new_server or findings.is_outdated):
             has_snapshot, has_marker = await self._tables.contents()
         if not has_snapshot:
-            found = await self._create(exists=found.exists)
-        elif not has_marker and not found.is_outdated and found.is_writable:
+            findings = await self._create(exists=findings.exists)
+        elif not has_marker and not findings.is_outdated and findings.is_writable:
             await self._add_marker()
-        if found.is_outdated:
-            await self._upgrade(found)
-        self._checked, self._has_seen_store, self.is_writable = number, True, found.is_writable
-        self.is_read_only = found.is_read_only
+        if findings.is_outdated:
+            await self._upgrade(findings)
+        self._checked, self._has_seen_store, self.is_writable = number, True, findings.is_writable
+        self.is_read_only = findings.is_read_only
 
     def note_append(self) -> None:
-        """Record that a row was appended, whatever the last check has found."""
+        """Record a successful append, which proves that the store is writable regardless of the last check."""
         self.is_writable, self.is_read_only = True, False
 
     async def _create(self, *, exists: bool) -> Findings:
@@ -118,7 +118,7 @@ class Installer:
     async def _add_marker(self) -> None:
         """Try to add the marker: a row by which tenure later detects that the tables were restored from a dump.
 
-        The store works without the marker, so a statement that the server refuses, as on a full disk, is ignored.
+        The store works without the marker, so server errors such as a full disk are ignored.
         """
         try:
             await self._tables.install()
@@ -127,7 +127,7 @@ class Installer:
                 raise
 
     async def _upgrade(self, found: Findings) -> None:
-        """Replace outdated SQL functions if the role may, or else warn once. The old functions still work."""
+        """Replace outdated SQL functions if the role is allowed to, or warn once. The old functions still work."""
         cause = ""
         if found.is_owner and found.is_writable:
             try:

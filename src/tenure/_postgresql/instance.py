@@ -51,9 +51,9 @@ __all__ = ["Instance", "Terms"]
 logger = get_logger("tenure.postgresql")
 
 FIRST_RETRY_S, LAST_RETRY_S = 0.02, 1.0
-BACK_OFF_S = 0.2  # after an append that the server has not taken
+BACK_OFF_S = 0.2  # delay after the server rejects an append
 DUTY_BACK_OFF_S = 2.0  # the same for maintenance rows; longer than a retry, so that reads get their turn
-ABSENCE_S = 30.0  # without a reply for this long, an instance may have missed a move and its reversal (rule 28)
+ABSENCE_S = 30.0  # after this long without a reply, an instance may have missed a switchover and back (rule 28)
 NO_EPOCH = (
     "the server lacks rows that this instance has seen, and takes no writes: point the address at the primary, "
     "make it writable, or restart this process"
@@ -78,7 +78,7 @@ class Instance:
     """Serves one process's calls to a store. Background thread only, except `check`, `diagnosis` and attributes.
 
     Attributes:
-        last_error: the last error; None once the copy was brought up to date after it.
+        last_error: the most recent error, or None if the copy has caught up since.
         confirmed_at: when the copy was last known to be up to date.
         index: the log index of the state that readers see.
         counts: event counters for the metrics.
@@ -105,10 +105,10 @@ class Instance:
         self._switchover = Switchover(lambda: self.tables.move_to_writable(self._vet_successor))
         self._lost_row: int | None = None  # a missing row; reported once the store is loaded again
         self._id = new_id()
-        self._has_reached_end = False  # on this connection
-        self._end: Callable[[], TenureError] | None = None  # makes the error for all further calls
+        self._has_reached_end = False  # whether this connection has read to the end of the log
+        self._end: Callable[[], TenureError] | None = None  # once stopped, creates the error for new calls
         self._noted_error: tuple[float, str] = (-math.inf, "")
-        self._failures = 0  # consecutive ones
+        self._failures = 0  # consecutive failures
         self._retry_at = self._append_at = self._duty_at = 0.0
         self._task: asyncio.Task[None] | None = None
         self._nap = Nap()
@@ -129,7 +129,7 @@ class Instance:
         self._wake()
 
     def check(self) -> None:
-        """Raise the instance's error if it has stopped permanently. Any thread."""
+        """Raise the instance's error if it has stopped permanently. Thread-safe."""
         if self._end is not None:
             raise self._end()
 
@@ -140,11 +140,11 @@ class Instance:
             self._wake()
 
     def diagnosis(self) -> str:
-        """Return what keeps calls from being answered, as a suffix for an error message."""
+        """Explain why calls go unanswered, as a suffix for an error message."""
         noted_at, text = self._noted_error
         if self.last_error is None and now_s() > noted_at + REMEMBERED_S:
             ledger = self.copy.ledger
-            if ledger is not None and not all(one.is_leased for one in dict(ledger.prefixes).values()):
+            if ledger is not None and not all(record.is_leased for record in dict(ledger.prefixes).values()):
                 text = LEASE_WAIT
             else:
                 text = (
@@ -233,7 +233,7 @@ class Instance:
 
     async def _step(self) -> float:
         """Do the work that is due: connect, send a statement, or run maintenance. Returns when to run next."""
-        own, due_at = self.calls.front()
+        writes, due_at = self.calls.front()
         if now_s() < self._retry_at:
             return max(due_at, self._retry_at)
         if not self.tables.session.usable_for_s() or self.copy.ledger is None or self.installer.is_due:
@@ -243,8 +243,8 @@ class Instance:
             return 0.0
         offer = None
         if self._has_reached_end and self._time.is_known:
-            offer = self._offer(own)
-            if own and offer is None:
+            offer = self._offer(writes)
+            if writes and offer is None:
                 due_at = self.calls.front()[1]
         if is_due := offer is not None or due_at <= now_s():
             await self._exchange(offer)
@@ -269,7 +269,7 @@ class Instance:
         return self.author.offer(own)
 
     def _may_write_unasked(self) -> bool:
-        """Whether the instance may append a row that no write waits for, as for an epoch, a read lease or an expiry."""
+        """Whether the instance may append a row without a pending write, for an epoch, a read lease or an expiry."""
         return self.installer.is_writable and now_s() >= self._duty_at
 
     def _needs_epoch(self) -> bool:
@@ -302,9 +302,9 @@ class Instance:
             self.counts["pieces"] += 1
 
     async def _vet(self, tables: Tables) -> None:
-        """Raise `ServerError` unless a new connection is fit to replace the present one. Changes nothing (rule 26)."""
-        if (found := await self.installer.vet(tables)).exists and not found.is_renamed:
-            with contextlib.suppress(Unknown):  # it is reported once the connection is in use
+        """Raise `ServerError` unless a new connection can safely replace the current one. Read-only (rule 26)."""
+        if (findings := await self.installer.vet(tables)).exists and not findings.is_renamed:
+            with contextlib.suppress(Unknown):  # reported later, once the connection is in use
                 await self.servers.check(tables, await tables.server(), self.copy.left or self.copy.ledger)
 
     async def _vet_successor(self, tables: Tables) -> None:
@@ -314,7 +314,7 @@ class Instance:
         await check_continuation(tables, self.servers.present, self.copy.ledger)
 
     async def _leaves_read_only_server(self) -> bool:
-        """At the end of the log: look for a writable host if that is due. Returns whether it has reconnected."""
+        """Search for a writable host if needed, and return whether the session reconnected. Call once caught up."""
         session = self.tables.session
         before, is_read_only = session.connections, self.installer.is_read_only or session.has_become_read_only
         await self._switchover.follow(is_read_only=is_read_only and self.terms.address.may_choose_host)
@@ -336,9 +336,9 @@ class Instance:
             self._resume()
 
     def _resume(self) -> None:
-        """Undo the dropping of the copy, if it was dropped: continue from the state that readers still see.
+        """If the copy was dropped, restore it from the state that readers still see.
 
-        This is for when the log that lacked the copy's last row turns out to be that of another server.
+        This is needed when the log that lacked the copy's last row turns out to belong to a different server.
         """
         if self.copy.left is not None:
             self.copy.resume()
@@ -346,7 +346,7 @@ class Instance:
             self._lost_row = None
 
     def _report_lost_rows(self) -> None:
-        """Call after a reload (rule 20)."""
+        """Log and count any loss of rows. Call this after reloading the copy (rule 20)."""
         if self._lost_row is not None:
             self.counts["losses"] += 1
             text = (
@@ -361,10 +361,12 @@ class Instance:
         """Send one statement, apply the rows in its reply, and answer the calls that were waiting for them."""
         ledger, writes = self.copy.ledger, self.calls.writes
         assert ledger is not None
-        carried = [] if offer is None else [writes[one] for one in offer.requests() if one in writes]
-        first = [call for call in carried if not call.is_sent]
-        if withdrawn := [call for call in first if not call.mark_sent()]:
-            for call in first:
+        carried = (
+            [] if offer is None else [writes[request_id] for request_id in offer.requests() if request_id in writes]
+        )
+        unsent = [call for call in carried if not call.is_sent]
+        if withdrawn := [call for call in unsent if not call.mark_sent()]:
+            for call in unsent:
                 self.calls.forsake(call) if call in withdrawn else call.mark_unsent()
             return
         fenced, sent = [*self.calls.reads, *writes.values()], clock.now()
@@ -376,13 +378,13 @@ class Instance:
         except ServerError as error:
             if offer is not None and error.state is not None:
                 if offer.row is not None and offer.row.epoch is not None:  # all writes wait for that row
-                    first = [call for call in writes.values() if not call.is_sent]
-                self._note_refusal(error, first)
+                    unsent = [call for call in writes.values() if not call.is_sent]
+                self._note_refusal(error, unsent)
             raise
         arrived = clock.now()
         took_s = (arrived.lease_ns - sent.lease_ns) / 1e9
         if offer is not None:
-            self._note_outcome(offer, reply, first, took_s)
+            self._note_outcome(offer, reply, unsent, took_s)
         self.author.hear(offer, reply, took_s)
         if not await self._follow(offer, reply):
             return
@@ -401,10 +403,10 @@ class Instance:
                 raise ServerError(NO_EPOCH)
 
     def _note_refusal(self, failure: ServerError, first: list[Call]) -> None:
-        """Back off from appending after the server rolled a statement back. Reads continue meanwhile.
+        """Back off from appending after the server rolled back a statement. Reads are not affected.
 
-        `first` has the calls that no earlier statement carried. They count as unsent, and fail unless the error is an
-        outage.
+        `first` lists the calls that were being sent for the first time. They are marked as unsent, and fail unless the
+        error is an outage.
         """
         self._append_at = now_s() + BACK_OFF_S * chance.uniform(0.25, 1)
         self._duty_at = now_s() + DUTY_BACK_OFF_S
@@ -473,8 +475,8 @@ class Instance:
     async def _confirm(self, sent: clock.Instant, fenced: list[Call], *, has_epoch: bool) -> None:
         """Record that the copy has all rows committed before `sent`, and answer the reads among `fenced`.
 
-        `fenced` has the calls that began before the statement was sent. Without `has_epoch`, no row has started an
-        epoch on the present server yet, so later reads must not be served from memory.
+        `fenced` lists the calls that began before the statement was sent. If `has_epoch` is false, no epoch has started
+        on the current server yet, so later reads must not be served from memory.
         """
         copy = self.copy
         if copy.driver is not copy.shown:
@@ -499,7 +501,7 @@ class Instance:
     def _drop_copy(self, *, is_lost: bool) -> None:
         """Discard the copy, because the log no longer has its last row (rule 20).
 
-        Writes that were sent fail with `OutcomeUnknown`. Lock requests are safe to repeat, so they stay queued.
+        Writes that were sent fail with `OutcomeUnknown`. Lock requests are safe to retry, so they stay queued.
         """
         assert self.copy.ledger is not None
         if is_lost and self._lost_row is None:

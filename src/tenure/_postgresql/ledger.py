@@ -22,8 +22,7 @@ class Ledger:
         kinds: the highest kind of effect (change to the store) that may be written (rule 24).
         allows_seamless: whether an instance may ask for a seamless epoch (rule 28).
         prefixes: the key prefixes that are leased to readers, or whose leases are running out.
-        seen_ms: for each prefix whose leases are running out, a time from which writers may count their wait for that
-            (rule 15).
+        seen_ms: for each closing prefix, the time from which writers may count their wait for its leases (rule 15).
         unsaved_bytes: the size of the rows since the last attempt to write a snapshot.
         attempt: the row number and time of that attempt, until a process has checked its success.
     """

@@ -1,7 +1,7 @@
 """Finds out why a login to PostgreSQL failed, even if the server's messages are not in English.
 
-libpq puts the server's SQLSTATE into its message only if the connection is verbose, and psycopg cannot make it so
-before the login. So a failure that no English text explains is repeated once, with libpq's own calls.
+libpq includes the SQLSTATE in its message only on a verbose connection, and psycopg cannot enable that before login. So
+if a login fails with an unrecognized message, it is retried once through libpq directly.
 """
 
 from __future__ import annotations
@@ -45,8 +45,8 @@ def diagnose(text: str, parameters: Mapping[str, Any], limit_s: float) -> Server
         if connection.status == pq.ConnStatus.BAD:
             is_wrong = pq.PGconn.ping(conninfo) == pq.Ping.NO_ATTEMPT
             return wrong_option(one_line(text)) if is_wrong else of_connecting(text)
-        found = STATE.search(refusal_of(connection, now_s() + limit_s)) if make_verbose(connection) else None
-        return of_connecting(text, found[1].decode() if found else "")
+        match = STATE.search(refusal_of(connection, now_s() + limit_s)) if make_verbose(connection) else None
+        return of_connecting(text, match[1].decode() if match else "")
     finally:
         connection.finish()
 
@@ -65,9 +65,9 @@ def make_verbose(connection: PGconn) -> bool:
 def refusal_of(connection: PGconn, deadline: float) -> bytes:
     status = int(pq.PollingStatus.WRITING)
     while status in EVENTS:
-        waiting = new_poll()
-        waiting.register(connection.socket, EVENTS[status])
-        if not waiting.poll(max(0, deadline - now_s()) * 1000):
+        poller = new_poll()
+        poller.register(connection.socket, EVENTS[status])
+        if not poller.poll(max(0, deadline - now_s()) * 1000):
             return b""
         status = connection.connect_poll()
     return connection.error_message

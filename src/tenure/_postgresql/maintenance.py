@@ -44,7 +44,7 @@ class Maintenance:
     Attributes:
         is_snapshot_missing: whether this process has found that the last attempt left no snapshot.
         snapshots: the number of snapshots that this process has written.
-        size: the rows in the log and the bytes of all tables, once they were measured.
+        size: the log's row count and the total size of the tables in bytes, or None until measured.
     """
 
     def __init__(self, tables: Tables) -> None:
@@ -57,7 +57,7 @@ class Maintenance:
         self._saving: AsyncIterator[None] | None = None
         self._posts = 0  # since the last sweep
         self._swept_at = -SWEEP_S
-        self._swept_ms = 0  # so that a sweep does not visit the rows that a long transaction keeps from vacuum
+        self._swept_ms = 0  # lets a sweep skip dead rows that a long transaction keeps from being vacuumed
 
     @property
     def is_busy(self) -> bool:
@@ -73,14 +73,14 @@ class Maintenance:
         return False if ledger.attempt is not None and now_ms - ledger.attempt[1] > statements.KEPT_MS else None
 
     def save(self, ledger: Ledger, driver: Driver) -> None:
-        """Queue writing a snapshot as of the last applied row, and then trimming the log."""
+        """Queue tasks to write a snapshot as of the last applied row, and then trim the log."""
         self.is_snapshot_missing = False
         snapshot = Snapshot(ledger.number, ledger.hash, new_id(), 0, ledger.summary().encode())
         self._saving = self._save(snapshot, driver.dump())
         self._tasks += (self._saving, self._cut())
 
     def check(self, attempted: int) -> None:
-        """Queue a check that the snapshot announced in row `attempted` exists, and then trimming the log."""
+        """Queue tasks to check that the snapshot announced in row `attempted` exists, and then trim the log."""
         self._tasks += (self._check(attempted), self._cut())
 
     def note_posts(self, count: int, clock_ms: int) -> None:
@@ -99,11 +99,11 @@ class Maintenance:
 
     async def measured(self) -> None:
         """Wait until `size` has a value, or no task is left that could set it."""
-        while self.size is None and self._tasks:  # noqa: ASYNC110 - only operators wait
+        while self.size is None and self._tasks:  # noqa: ASYNC110 - only status reports poll here
             await asyncio.sleep(0.005)
 
     async def step(self) -> None:
-        """Send the next maintenance statement. A failed task is logged and dropped; some process repeats it later."""
+        """Send the next maintenance statement. A failed task is logged and dropped; some process will retry it."""
         task = self._tasks[0]
         try:
             await anext(task)
@@ -124,8 +124,8 @@ class Maintenance:
         self._saving = None
 
     async def _save(self, snapshot: Snapshot, pieces: Iterable[bytes]) -> AsyncIterator[None]:
-        for piece in pieces:
-            snapshot = await self._tables.add_piece(snapshot, piece)
+        for chunk in pieces:
+            snapshot = await self._tables.add_piece(snapshot, chunk)
             yield
         await self._tables.add_snapshot(snapshot)
         self.snapshots += 1

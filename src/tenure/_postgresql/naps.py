@@ -16,7 +16,7 @@ class Nap:
         self._ends_at = 0.0
 
     def take(self, limit_s: float) -> asyncio.Future[bool]:
-        """Begin a wait. The future's result is True if `end` is called within `limit_s` seconds, and else False."""
+        """Start waiting. The future resolves to True if `end` is called within `limit_s` seconds, otherwise False."""
         loop = asyncio.get_running_loop()
         self._future, self._ends_at = loop.create_future(), loop.time() + limit_s
         if self._timer is None or self._timer.when() > self._ends_at:

@@ -1,4 +1,4 @@
-"""`Refresher`: polls PostgreSQL in the background, to keep the local copy as fresh as recent reads have needed it.
+"""`Refresher`: polls PostgreSQL in the background, to keep the local copy as fresh as recent reads require.
 
 Reads record two needs in a shared object (`CopyCell`): their `max_age`, which is how stale the copy may be, and the key
 prefixes that they want *leases* for. A lease is the right to read a prefix from memory for a while. Polling stops soon
@@ -24,10 +24,10 @@ __all__ = ["Refresher", "watched_age_s"]
 
 LEASED_AGE_S = 1.0  # the length of a prefix's read lease
 WATCHED_AGE_S = 1.0  # the default `max_age` of a copy that has watchers
-SHORTEST_S, LONGEST_S = 0.01, 86400.0  # between two polls
-LINGER_POLLS, LINGER_S = 10, 10.0  # polling continues after the last read, for whichever is less
+SHORTEST_S, LONGEST_S = 0.01, 86400.0  # bounds of the poll period
+LINGER_POLLS, LINGER_S = 10, 10.0  # polling outlasts the last read by this many polls or seconds, whichever is shorter
 ATTEMPT_S = 5.0
-RETRY_S = 1.0  # after a failed poll, however long the period is
+RETRY_S = 1.0  # the longest delay after a failed poll
 CLOCK = 7 / 8  # shortens each age, in case this machine's clock is slow
 
 
@@ -37,7 +37,7 @@ def watched_age_s(poll_interval_s: float) -> float:
 
 
 def period_of(max_age_s: float, prefixes: int) -> float:
-    """Return the poll period: about half of `max_age_s`, or of a lease if the bit mask `prefixes` has any.
+    """Return the poll period: about half of `max_age_s`, capped at half a lease if `prefixes` is nonzero.
 
     The result is `math.inf` if no polling is needed.
     """
@@ -51,9 +51,9 @@ class Refresher:
     def __init__(self, cell: CopyCell, refresh: Callable[[int, float], Awaitable[object]]) -> None:
         """`refresh(prefixes, timeout_s)` must update the copy, and request leases for the bit mask `prefixes`."""
         self._cell, self._refresh = cell, refresh
-        self._periods: dict[float, float] = {}  # poll period -> until when reads need it
-        self._prefixes: dict[int, float] = {}  # index of a prefix -> until when reads want its lease
-        self._period_s, self._bits = math.inf, 0  # what the task is serving
+        self._periods: dict[float, float] = {}  # poll period -> time until which it is needed
+        self._prefixes: dict[int, float] = {}  # prefix index -> time until which its lease is wanted
+        self._period_s, self._bits = math.inf, 0  # the task's current period and prefix mask
         self._task: asyncio.Task[None] | None = None
         self._rest: asyncio.Future[None] | None = None
         self._is_stopped = False
@@ -85,7 +85,7 @@ class Refresher:
                 self._prefixes[number] = self._periods[period_of(math.inf, bits)]
         self._periods = {period_s: until for period_s, until in self._periods.items() if until > now}
         self._prefixes = {number: until for number, until in self._prefixes.items() if until > now}
-        self._period_s, self._bits = min(self._periods, default=math.inf), sum(1 << one for one in self._prefixes)
+        self._period_s, self._bits = min(self._periods, default=math.inf), sum(1 << index for index in self._prefixes)
 
     async def _run(self) -> None:
         asked_at, has_failed = -math.inf, False
@@ -94,7 +94,7 @@ class Refresher:
                 self._take_marks()
                 if self._period_s == math.inf:
                     return
-                # Other calls and other processes refresh the copy, too. But they may not ask for these leases.
+                # Other calls and processes also refresh the copy, but they might not request these leases.
                 since_s = now_s() - asked_at
                 if self._has_leases():
                     has_failed &= self._cell.age_s > since_s
@@ -113,7 +113,7 @@ class Refresher:
         return all(map(self._cell.has_lease, self._prefixes))
 
     async def _poll(self) -> bool:
-        """Refresh the copy, and return whether that has succeeded. A closed store stops the polling."""
+        """Refresh the copy, and return whether that succeeded. Polling stops if the store is closed."""
         try:
             await self._refresh(self._bits, ATTEMPT_S)
         except TenureError as error:

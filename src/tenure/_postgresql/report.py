@@ -1,4 +1,4 @@
-"""The metrics of a PostgreSQL store, and its status for the admin page and `tenure status`. Any thread.
+"""The metrics of a PostgreSQL store, and its status for the admin page and `tenure status`. Thread-safe.
 
 An *instance* is the object that serves the store in this process.
 """
@@ -52,7 +52,7 @@ def values_of(instance: Instance) -> dict[str, float]:
         "snapshots": maintenance.snapshots,
         "copy_age_seconds": now_s() - instance.confirmed_at,
         "copy_bytes": instance.copy_bytes,
-        "leased_prefixes": sum(one.is_leased for one in prefixes),
+        "leased_prefixes": sum(record.is_leased for record in prefixes),
         **({} if maintenance.size is None else dict(zip(("log_rows", "tables_bytes"), maintenance.size, strict=True))),
     }
 
@@ -107,8 +107,8 @@ def server_text(instance: Instance) -> str:
 def prefixes_text(ledger: Ledger) -> str:
     """Count the key prefixes that processes may read from memory (leased), and those whose leases are running out.
 
-    Their names are omitted, since any visitor of the page sees this.
+    The prefixes are not named, since anyone who visits the page can see this text.
     """
-    prefixes = [one for prefix, one in dict(ledger.prefixes).items() if prefix != EVERY_KEY]
-    leased = sum(one.is_leased for one in prefixes)
+    prefixes = [record for prefix, record in dict(ledger.prefixes).items() if prefix != EVERY_KEY]
+    leased = sum(record.is_leased for record in prefixes)
     return f"{leased} leased, {len(prefixes) - leased} closing"

@@ -34,11 +34,11 @@ __all__ = [
 ]
 
 FORMAT = 1
-RELEASE = 3  # the version of the requests; raise it for a request that an earlier release would refuse or misread
+RELEASE = 3  # request format version; bump it for a request that an earlier release would reject or misread
 OPTIONAL = 128
 REVOCATION = b"\4\4"  # the first bytes of a request that revokes a lock
 FORCED_REVOCATION = b"\4\5"
-RAISE = b"\xffraise"  # begins a post that asks for a version above a reading of the clock: ms u64
+RAISE = b"\xffraise"  # starts a post that asks to raise the version above a clock reading, which follows (ms, u64)
 
 HEAD = struct.Struct("!Bqqq")
 RECORD = struct.Struct("!BI")
@@ -59,7 +59,7 @@ class Record:
     KINDS = 5  # u8: the highest kind of effect that may be written
     ATTEMPT = 6  # u8: 1 if the row's author writes a snapshot of it, 0 if it checks the last attempt
     ARRIVAL = 128  # i64, after an epoch: see `Epoch.arrival`
-    SEEN = 129  # time i64, a prefix: its closing row had been seen committed before that time
+    SEEN = 129  # time i64, prefix: the row that closes the prefix was seen committed before that time
     CONTINUES = 130  # i64, after an epoch: see `Epoch.continues`
     SEAMLESS = 131  # empty: seamless epochs are allowed from now on
 
@@ -107,7 +107,7 @@ class Server(NamedTuple):
         return b"%d/%d" % self[:2]
 
     def continues(self, former: Server) -> bool:
-        """Whether this is known to be the same server as `former`, at most restarted, so that no row was lost."""
+        """Whether this is known to be the same server as `former`, possibly restarted, so that no row was lost."""
         return self.timeline != 0 and self[1:] == former[1:]
 
 
@@ -115,8 +115,9 @@ class Epoch(NamedTuple):
     """A run of rows written on one server. A restart, failover or restore begins a new epoch.
 
     Attributes:
-        arrival: the version of the first epoch on this server, if only restarts have followed it. Otherwise 0.
-        continues: for a *seamless* epoch, which only raises the version: that of the last other epoch. Otherwise 0.
+        arrival: the version of the first epoch on this server, if there have only been restarts since. Otherwise 0.
+        continues: in a *seamless* epoch, which only raises the version, the version of the last non-seamless epoch.
+            Otherwise 0.
         version: the store's version at the start of the epoch, which identifies the epoch.
         grants_from_ms: no lock is granted before this time, since a failover may have lost held locks.
     """
@@ -129,16 +130,16 @@ class Epoch(NamedTuple):
 
     @property
     def unbroken_from(self) -> int:
-        """The version since which the server has certainly lost no row."""
+        """The version since which the server is known not to have lost any rows."""
         return self.continues or self.version
 
     def is_continued_by(self, later: Epoch) -> bool:
-        """Whether `later` is this epoch, or only seamless epochs lead to it."""
+        """Whether `later` is this epoch, or follows it through seamless epochs only."""
         return later.unbroken_from in {self.unbroken_from, self.version} and self[1:3] == later[1:3]
 
     @property
     def first_version(self) -> int:
-        """The version at which the store came to this server."""
+        """The version at which the store moved to this server."""
         return self.arrival or self.version
 
 
@@ -166,14 +167,14 @@ class Prefix(NamedTuple):
 class Row:
     """One entry of the log: changes to the store, answers to requests, and metadata.
 
-    If the row begins an epoch, that applies before its changes.
+    If the row starts an epoch, the epoch takes effect before the row's changes.
 
     Attributes:
         time_ms: the *group's time*: the store's shared clock for TTLs, which never goes back.
         skew_ms: the database's clock minus the group's time.
         ahead_ms: the database's clock minus the wall clock of the process that wrote the row, or a little less.
         seen_ms: for CLOSING prefixes, a time from which any writer may count its wait for the leases (rule 15).
-        allows_seamless: the row allows seamless epochs, which end the watches of release 39ca597c (rule 28).
+        allows_seamless: whether the row enables seamless epochs, which terminate watches in release 39ca597c (rule 28).
     """
 
     time_ms: int
@@ -193,7 +194,7 @@ class Row:
         records = [
             (Record.ANSWER, ANSWER.pack(number, status) + value) for number, (status, value) in self.answers.items()
         ]
-        records += [(Record.PREFIX, PREFIX.pack(*one) + prefix) for prefix, one in self.prefixes.items()]
+        records += [(Record.PREFIX, PREFIX.pack(*record) + prefix) for prefix, record in self.prefixes.items()]
         if self.epoch is not None:
             records.append((Record.EPOCH, EPOCH.pack(*self.epoch[:2], *self.epoch.server)))
             if self.epoch.arrival:
@@ -221,13 +222,13 @@ class Row:
         if body[:1] != b"\1":
             raise Unknown(f"the format {int.from_bytes(body[:1])}")
         try:
-            row, at = cls(*HEAD.unpack_from(body)[1:]), HEAD.size
-            while at < len(body):
-                kind, size = RECORD.unpack_from(body, at)
-                at += RECORD.size + size
-                if at > len(body):
+            row, offset = cls(*HEAD.unpack_from(body)[1:]), HEAD.size
+            while offset < len(body):
+                kind, size = RECORD.unpack_from(body, offset)
+                offset += RECORD.size + size
+                if offset > len(body):
                     raise Unknown("a damaged record")
-                row._take(kind, body[at - size : at])
+                row._take(kind, body[offset - size : offset])
         except (struct.error, ValueError, IndexError):
             raise Unknown("a damaged record") from None
         return row

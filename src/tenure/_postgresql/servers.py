@@ -31,15 +31,15 @@ class Servers:
     The log's epochs decide which of two servers is newer, not the order in which the process reaches them.
 
     Attributes:
-        present: the server that was accepted last.
+        present: the most recently accepted server.
     """
 
     def __init__(self) -> None:
         self.present = Server()
-        self._refused: tuple[bytes, int] | None = None  # so that its log is not read again at each attempt
+        self._refused: tuple[bytes, int] | None = None  # avoids rereading a refused server's log on each attempt
 
     async def check(self, tables: Tables, server: Server, own: Ledger | None) -> None:
-        """Raise `ServerError` if `server`, which `tables` reach, is a former primary.
+        """Raise `ServerError` if `server`, which `tables` is connected to, is a former primary.
 
         `own` is the ledger of this process's copy of the store. A promoted or restored server may lack the copy's last
         row too. But its last epoch was written elsewhere, or is later than the copy's. A former primary still has an
@@ -47,15 +47,15 @@ class Servers:
         """
         if own is None or is_same(server, own.epoch.server):
             return
-        # Servers made from one image have the same system. Only physical copies also share the table's number.
+        # Servers built from one image share a system identifier. Only physical copies also share the table number.
         is_related = (server.system, server.table) == (own.epoch.server.system, own.epoch.server.table)
         is_older_timeline = is_related and 0 < server.timeline < own.epoch.server.timeline
         refusal = (server.identity, own.epoch.first_version)
         if is_older_timeline or self._refused == refusal:
             raise ServerError(REPLACED)
         if (await tables.tail(own.number, own.hash)).outcome in {b"lost", b"cut"}:
-            found = await last_epoch(tables)
-            if is_same(server, found.server) and found.first_version < own.epoch.first_version:
+            epoch = await last_epoch(tables)
+            if is_same(server, epoch.server) and epoch.first_version < own.epoch.first_version:
                 self._refused = refusal
                 raise ServerError(REPLACED)
 
@@ -64,15 +64,15 @@ async def last_epoch(tables: Tables) -> Epoch:
     """Read the last epoch of a server's log, without loading its store."""
     snapshot = await tables.newest_snapshot()
     number, row_hash = snapshot.number, snapshot.hash
-    found = Row.decode(snapshot.summary).epoch if snapshot.summary else None
+    epoch = Row.decode(snapshot.summary).epoch if snapshot.summary else None
     while True:
         reply = await tables.tail(number, row_hash)
         if reply.outcome not in {b"end", b"more"}:
             raise ServerError("its log has changed while it was checked: if that repeats, restore it")
         for body in reply.bodies():
-            number, row_hash, found = number + 1, chained(row_hash, body), Row.decode(body).epoch or found
+            number, row_hash, epoch = number + 1, chained(row_hash, body), Row.decode(body).epoch or epoch
         if reply.outcome == b"end":
-            return found or Epoch()
+            return epoch or Epoch()
 
 
 def is_same(server: Server, former: Server) -> bool:
@@ -82,8 +82,8 @@ def is_same(server: Server, former: Server) -> bool:
 def next_epoch(copy: Copy, server: Server, clock_ms: int, pause_ends_ms: int) -> Epoch:
     """Return the epoch that follows the local copy's last row.
 
-    Its versions begin at the database's clock in microseconds, and so above those of any lost rows, even unseen ones.
-    If rows may have been lost, the epoch grants no lock before `pause_ends_ms`.
+    Its versions start at the database's clock in microseconds, so they exceed those of any lost rows, even unseen ones.
+    If rows may have been lost, no lock is granted before `pause_ends_ms`.
     """
     assert copy.ledger is not None
     former, highest = copy.ledger.epoch, max(copy.shown.version, copy.driver.version)

@@ -1,9 +1,9 @@
 """`Session`: keeps one connection to PostgreSQL, replaces it periodically, and sets the timeouts of statements.
 
-A second connection exists only until it has been accepted, and replaces the first. Without any connection, a patient
-attempt and a brief one may run side by side. The server ends each statement shortly before the client
-would time out, so no abandoned statement occupies a third connection. Rule numbers refer to
-docs/internals/design/0020-postgresql.md. This module implements rule 26.
+A second connection exists only until it is accepted and replaces the first. While disconnected, a long-timeout
+("patient") attempt and a brief one may run concurrently. The server aborts each statement shortly before the client
+would time out, so no abandoned statement occupies a third connection. This module implements rule 26 of
+docs/internals/design/0020-postgresql.md, which other rule numbers also refer to.
 """
 
 from __future__ import annotations
@@ -33,15 +33,15 @@ __all__ = ["GrowingTimeout", "Session"]
 
 logger = get_logger("tenure.postgresql")
 
-RENEWAL_S = 60.0  # a connection is replaced after this, to follow DNS (rule 21), or closed if it was idle as long
+RENEWAL_S = 60.0  # a connection is replaced at this age to follow DNS (rule 21), or closed if idle this long
 NEXT_ATTEMPT_S = 2.0  # the initial delay after a failed replacement
-BRIEF_EVERY_S = 3.25  # between the brief attempts beside a patient one; a little more than the default timeout
+BRIEF_EVERY_S = 3.25  # interval between brief connection attempts; slightly above the default timeout
 SILENCE_S = 3.0  # the initial timeout of a statement
 BYTES_PER_S = 2 << 20  # a large statement gets more time
 SERVERS_SHARE = 0.8  # `statement_timeout`, as a fraction of the client's timeout
 MAX_FACTOR = 32
 MEMORY_S = 30.0
-FAILED = b"failed "  # begins an error that was caught, to keep the statement out of the server's log (rule 27)
+FAILED = b"failed "  # prefix of an error that was caught to keep the statement out of the server's log (rule 27)
 
 
 class GrowingTimeout:
@@ -74,23 +74,23 @@ class Session:
     """
 
     def __init__(self, address: Address, vet: Callable[[Run], Awaitable[None]] | None = None) -> None:
-        """`vet` runs statements on a new connection, and raises `ServerError` to refuse it.
+        """Create a session. `vet` checks a new connection, and raises `ServerError` to reject it.
 
-        It is only called if there is a choice: a working connection, or another host.
+        `vet` is only called if there is an alternative: a working connection, or another host.
         """
         self.statements = self.connections = 0
         self._address, self._vet = address, vet
         self._connection: Connection | None = None
         self._successor: Connection | None = None  # takes over once the running statement has ended
         self._connecting: asyncio.Task[ServerError | None] | None = None
-        self._brief: asyncio.Task[ServerError | None] | None = None  # a second attempt, beside a patient one
+        self._brief: asyncio.Task[ServerError | None] | None = None  # a concurrent attempt with a short timeout
         self._is_busy = False
         self._failed_renewals = 0
         self._used_at = self._renew_at = self._attempted_at = 0.0
         self._statement_timeout, self._connect_timeout = GrowingTimeout(MEMORY_S), GrowingTimeout(MEMORY_S)
 
     def usable_for_s(self) -> float:
-        """Return the seconds until the connection counts as idle for too long; 0 if there is no open connection."""
+        """Return the seconds until the connection's idle timeout, or 0 if there is no open connection."""
         connection = self._connection
         return 0 if connection is None or not connection.is_open else max(0, self._used_at + RENEWAL_S - now_s())
 
@@ -100,7 +100,7 @@ class Session:
             self._connection.close()
         before, patient = self.connections, self._start_connecting()
         while self.connections == before and not patient.done():
-            # The patient attempt may wait at an address that the name no longer leads to.
+            # The long attempt may be stuck on an address that the host name no longer resolves to.
             if (self._brief is None or self._brief.done()) and now_s() >= self._attempted_at + BRIEF_EVERY_S:
                 self._brief, self._attempted_at = background().spawn(self._connect(is_brief=True)), now_s()
             if self._brief is None or self._brief.done():
@@ -116,19 +116,19 @@ class Session:
             self._connection.refuse(self._address)
 
     def renew_soon(self) -> None:
-        """Bring the connection's replacement forward, since the address may lead to a new primary by now."""
+        """Replace the connection early, since the address may now point to a new primary."""
         if self._connection is not None and not self._failed_renewals:
             self._renew_at = min(self._renew_at, self._connection.made_at + NEXT_ATTEMPT_S)
 
     @property
     def has_become_read_only(self) -> bool:
-        """See `Connection`."""
+        """Whether the server has reported the current session as read-only."""
         return self._connection is not None and self._connection.has_become_read_only
 
     async def move_to_writable(self, vet: Callable[[Run], Awaitable[None]]) -> None:
-        """Replace the connection by one to the first writable host that `vet` accepts, if any (rule 29).
+        """Reconnect to the first writable host that `vet` accepts, if there is one (rule 29).
 
-        The present host is asked first, since it may be writable again for new sessions.
+        The current host is tried first, since it may be writable again for new sessions.
         """
         if (present := self._connection) is None:
             return
@@ -205,7 +205,7 @@ class Session:
         self.connections += 1
 
     async def row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:
-        """Run a statement, and return the fields of its first row, with empty ones for NULL.
+        """Run a statement, and return the fields of its first row. NULL becomes empty bytes.
 
         Statements that are slow by nature pass their own timeout multiplier as `growth`.
         """
@@ -223,7 +223,8 @@ class Session:
 
     async def _row_on(self, connection: Connection, text: bytes, growth: GrowingTimeout | None) -> list[bytes]:
         began, growth = now_s(), growth or self._statement_timeout
-        shortest_s = SILENCE_S + round(len(text) / BYTES_PER_S)  # `pg_stat_statements` has an entry for each timeout
+        # Rounded, because `pg_stat_statements` keeps an entry for each distinct timeout.
+        shortest_s = SILENCE_S + round(len(text) / BYTES_PER_S)
         limit_s = shortest_s * growth.factor
         self.statements += 1
         try:

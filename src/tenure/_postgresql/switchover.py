@@ -1,8 +1,8 @@
-"""`Switchover`: takes an instance from a read-only server to the host of its list at which the store has gone on.
+"""`Switchover`: moves an instance from a read-only server to the listed host that has taken over the store.
 
-libpq's `primary` excludes only standbys, so it still leads to a former primary that was made read-only. Its
-`read-write` alone would not do: reads must go on if no host is writable, and a writable one may have another store.
-See rule 29 of docs/internals/design/0020-postgresql.md.
+libpq's `primary` target excludes only standbys, so it still selects a former primary that was made read-only.
+`read-write` is not enough either: reads must continue if no host is writable, and a writable host may hold a different
+store. See rule 29 of docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Switchover", "check_continuation"]
 
-FIRST_PAUSE_S, LAST_PAUSE_S = 1.0, 8.0  # between two searches
-WAIT_S = 0.5  # for which calls wait for a first search, so that a new process neither reads old data nor is refused
+FIRST_PAUSE_S, LAST_PAUSE_S = 1.0, 8.0  # backoff between searches
+WAIT_S = 0.5  # calls wait this long for the first search, so a new process avoids stale reads and refused writes
 
 
 class Switchover:
@@ -34,20 +34,20 @@ class Switchover:
         self._search = search
         self._task: asyncio.Task[None] | None = None
         self._pause_s = self._due_at = 0.0
-        self._is_slow = False  # whether the last search was; a silent host must not delay call after call
+        self._is_slow = False  # whether the last search was slow; an unresponsive host must not keep delaying calls
 
     async def follow(self, *, is_read_only: bool) -> None:
-        """Call this whenever the copy has reached the end of the log. The connection may be replaced meanwhile."""
+        """Start a search if one is due, which may replace the connection. Call whenever the copy has caught up."""
         if not is_read_only:
             self._pause_s = self._due_at = 0.0
         elif now_s() >= self._due_at and (self._task is None or self._task.done()):
-            is_first = now_s() > self._due_at + LAST_PAUSE_S and not self._is_slow  # also after an idle time
+            is_first = now_s() > self._due_at + LAST_PAUSE_S and not self._is_slow  # or first after being idle
             self._task = background().spawn(self._search_once())
             if is_first:
                 await asyncio.wait([self._task], timeout=WAIT_S)
 
     def cancel(self) -> None:
-        """End a search that is under way."""
+        """Cancel any search in progress."""
         if self._task is not None:
             self._task.cancel()
 
@@ -60,9 +60,10 @@ class Switchover:
 
 
 async def check_continuation(tables: Tables, present: Server, own: Ledger | None) -> None:
-    """Raise `ServerError` unless the log that `tables` reach continues `own`, the log of the server `present`.
+    """Raise `ServerError` unless the log in `tables` is a continuation of `own`, the log of the server `present`.
 
-    If the last row of `own` was trimmed away there, only a later timeline of the same tables shows that.
+    If the last row of `own` has been trimmed from that log, the only accepted proof is a later timeline of the same
+    tables.
     """
     server = await tables.server()
     is_related = server.system != 0 and (server.system, server.table) == (present.system, present.table)

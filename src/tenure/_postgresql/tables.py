@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Findings", "Offer", "Reply", "Snapshot", "Tables", "script"]
 
-REVISION = 2  # of the functions in `schema.sql`
+REVISION = 2  # revision of the functions in `schema.sql`
 RECENT_S = 1.0  # for this long after a successful statement, the schema is assumed to exist
 KEPT_MS = 60_000  # rows stay for at least this long, so that a slow instance need not load everything again
 CUT_ROWS = 5000  # the most rows that one statement deletes
@@ -73,10 +73,11 @@ def text_of(data: bytes) -> bytes:
 
 
 def concealed(statement: bytes, arguments: bytes) -> bytes:
-    """Run a PL/pgSQL statement so that the server records none of its arguments (rule 27). Returns its `reply`.
+    """Wrap a PL/pgSQL statement so that the server does not record its arguments (rule 27). The SQL returns `reply`.
 
-    The server logs a failed statement, so the block returns an error instead of raising it. `pg_stat_statements` keeps
-    a block's text, so the arguments travel beside it, with `|` between them. The statement finds them in the array `a`.
+    The server logs failed statements, so the block returns errors instead of raising them. `pg_stat_statements` keeps
+    the block's text, so the arguments are passed separately, joined by `|`. The statement reads them from the array
+    `a`.
     """
     return (
         b"SELECT set_config('tenure.arguments', '%b', true) IS NULL; DO $$DECLARE reply text := ''; a text[];"
@@ -87,7 +88,7 @@ def concealed(statement: bytes, arguments: bytes) -> bytes:
 
 
 def list_of(numbers: Iterable[int]) -> bytes:
-    return b",".join([b"%d" % one for one in numbers])
+    return b",".join([b"%d" % number for number in numbers])
 
 
 class Offer(NamedTuple):
@@ -128,7 +129,7 @@ class Reply(NamedTuple):
             waiting posts that must be answered first), or outnumbered (it lost, and the instance should leave the next
             row to others).
         outcome: the state of the log: end (no further rows), more (further rows remain), cut (the instance's last row
-            was trimmed away), lost (that row is missing or differs), or standby (the server is no primary).
+            was trimmed), lost (that row is missing or differs), or standby (the server is not a primary).
     """
 
     offer_outcome: bytes
@@ -150,14 +151,14 @@ class Reply(NamedTuple):
 
     def bodies(self) -> Iterator[bytes]:
         """Yield the encoded rows that follow the instance's last row."""
-        data, at = a2b_base64(self.tail), 0
-        while at < len(data):
-            first, at = at + 4, at + 4 + int.from_bytes(data[at : at + 4])
-            yield data[first:at]
+        data, offset = a2b_base64(self.tail), 0
+        while offset < len(data):
+            start, offset = offset + 4, offset + 4 + int.from_bytes(data[offset : offset + 4])
+            yield data[start:offset]
 
     def posts(self) -> list[Post]:
         """Return the other instances' posts, without those that need a later release."""
-        return [post for one in self.posted.split(b",") if one and (post := Post.decode(a2b_base64(one)))]
+        return [post for encoded in self.posted.split(b",") if encoded and (post := Post.decode(a2b_base64(encoded)))]
 
 
 class Snapshot(NamedTuple):
@@ -175,10 +176,10 @@ class Findings(NamedTuple):
 
     Attributes:
         is_standby: the server is a standby, or a logical subscriber of the log.
-        is_outdated: the SQL functions are of an earlier revision.
+        is_outdated: the SQL functions are from an earlier revision.
         is_owner: this role may replace the functions.
-        is_renamed: the functions name another schema.
-        is_read_only: the session takes no writes, whatever the role's permissions.
+        is_renamed: the functions refer to a different schema name.
+        is_read_only: the session rejects writes, regardless of the role's permissions.
     """
 
     is_standby: bool
@@ -195,17 +196,17 @@ class Tables:
     """Runs the statements of one store, for one task at a time. Failures raise `ServerError`."""
 
     def __init__(self, address: Address, vet: Callable[[Tables], Awaitable[None]] | None = None) -> None:
-        """`vet` gets the tables as a new connection reaches them, and raises `ServerError` to refuse it."""
+        """`vet` is called with a `Tables` bound to a new connection, and raises `ServerError` to reject it."""
         self.session = Session(address, vet and (lambda run: vet(self._over(run))))
         self._run: Run = self.session.row
         self._address = address
         self._schema = b'"%b"' % address.schema.encode()
-        self._bulk = GrowingTimeout()  # for statements that move or delete much
+        self._bulk = GrowingTimeout()  # for statements that transfer or delete a lot of data
         self._is_outdated = True
         self._answered_at = 0.0
 
     async def move_to_writable(self, vet: Callable[[Tables], Awaitable[None]]) -> None:
-        """See `Session`. It may run beside the task that uses these tables."""
+        """Reconnect to a writable host that `vet` accepts. May run concurrently with the task using these tables."""
         await self.session.move_to_writable(lambda run: vet(self._over(run)))
 
     def _over(self, run: Run) -> Tables:
@@ -243,7 +244,7 @@ class Tables:
             text_of(offer.body), ~author, list_of(offer.answered), list_of(offer.topics), list_of(offer.heeded),
             posts, offer.rivals,
         )  # fmt: skip
-        # The function catches its own errors, which is faster. But it may be outdated, or have been dropped.
+        # A direct call is faster and catches its own errors, but only if the function exists and is up to date.
         if not self._is_outdated and now_s() < self._answered_at + RECENT_S:
             call = b"SELECT @.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b',%d)" % arguments
         else:
@@ -257,9 +258,9 @@ class Tables:
     async def inspect(self) -> Findings:
         """Look the store up in the system catalog. This needs no permission on the tables, and waits for no lock."""
         with lacking_features(MISSING):
-            found = Findings(*(field == b"t" for field in await self._row(INSPECTION)))
-        self._is_outdated = found.is_outdated
-        return found
+            findings = Findings(*(field == b"t" for field in await self._row(INSPECTION)))
+        self._is_outdated = findings.is_outdated
+        return findings
 
     async def contents(self) -> tuple[bool, bool]:
         """Return whether the store has a snapshot, and whether it has the marker row that detects restores.
@@ -274,16 +275,16 @@ class Tables:
     async def is_unused(self) -> bool:
         """Whether the log table has never had a row.
 
-        An emptied table is recognized: TRUNCATE gives it another file, and DELETE leaves pages in its index.
+        An emptied table counts as used: TRUNCATE gives it a new file, and DELETE leaves pages in its index.
         """
-        (found,) = await self._row(
+        (is_unused,) = await self._row(
             YIELDING + b"SELECT pg_relation_filenode(log) = log::oid"
             b" AND pg_indexes_size(log) <= current_setting('block_size')::int FROM to_regclass('@.log') AS log"
         )
-        return found == b"t"
+        return is_unused == b"t"
 
     async def install(self) -> None:
-        """Create or upgrade the store, unless another instance is faster (rule 23)."""
+        """Create or upgrade the store, unless another instance does so first (rule 23)."""
         with lacking_features({NO_FUNCTION}):
             await self.session.row(WRITING + script(self._address.name).encode(), self._bulk)
 
@@ -310,7 +311,7 @@ class Tables:
         return int((await self._row(b"SELECT @.clock_ms()"))[0])
 
     async def size(self) -> tuple[int, int]:
-        """The number of rows in the log, and the bytes that the store takes on the server's disk."""
+        """Return the number of rows in the log, and the store's size in bytes on the server's disk."""
         rows, size = await self._row(
             YIELDING + b"SELECT (SELECT coalesce(max(n) - min(n) + 1, 0) FROM @.log),"
             b" sum(pg_total_relation_size('@.' || name))"
@@ -322,23 +323,23 @@ class Tables:
 
     async def newest_snapshot(self) -> Snapshot:
         """Return the latest snapshot's metadata. Raises `ServerError` if there is none, as during a restore."""
-        found = await self._row(
+        fields = await self._row(
             YIELDING + b"SELECT n, encode(hash, 'base64'), id, pieces, encode(summary, 'base64')"
             b" FROM @.snapshots JOIN @.log USING (n) ORDER BY n DESC LIMIT 1"
         )
-        if not found:
+        if not fields:
             raise ServerError("the store has no snapshot: wait for its restore to end, or restore all of its tables")
-        number, row_hash, snapshot_id, pieces, summary = found
+        number, row_hash, snapshot_id, pieces, summary = fields
         return Snapshot(int(number), a2b_base64(row_hash), int(snapshot_id), int(pieces), a2b_base64(summary))
 
     async def piece(self, snapshot: Snapshot, number: int) -> bytes:
         """Read one chunk of a snapshot's dump."""
         text = b"SELECT encode(body, 'base64') FROM @.pieces WHERE id = %d AND piece = %d" % (snapshot.id, number)
-        if not (found := await self._row(text, self._bulk)):
+        if not (fields := await self._row(text, self._bulk)):
             raise ServerError(
                 "a chunk of the newest snapshot is missing: if that lasts, restore all of the store's tables"
             )
-        return a2b_base64(found[0])
+        return a2b_base64(fields[0])
 
     async def add_piece(self, snapshot: Snapshot, piece: bytes) -> Snapshot:
         """Write the next chunk of a dump, and return the snapshot's metadata with that chunk counted."""

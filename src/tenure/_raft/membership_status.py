@@ -1,4 +1,4 @@
-"""What Python uses of `membership_status.pyx`."""
+"""The Python exports of `membership_status.pyx`."""
 
 # ruff: noqa: F401
 from tenure._raft.compiled import founding_payload

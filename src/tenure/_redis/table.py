@@ -1,4 +1,4 @@
-"""What Python uses of `table.pyx`."""
+"""The Python exports of `table.pyx`."""
 
 # ruff: noqa: F401
 from tenure._redis.compiled import FLAG_NAMES, GROUP_NAMES, commands

@@ -26,10 +26,10 @@ class Listing(NamedTuple):
     """One group in the map.
 
     Attributes:
-        members: those that clients may use, the master first.
-        master_leads: whether the master was seen leading.
+        members: the members that clients may use, master first.
+        master_leads: whether the master was observed to be the leader.
         is_silent: whether no member answers.
-        has_failed: whether its keys cannot be used.
+        has_failed: whether the group's keys are unavailable.
     """
 
     members: Sequence[Address]
@@ -39,14 +39,14 @@ class Listing(NamedTuple):
 
 
 class Viewer(NamedTuple):
-    """The member that a map is for.
+    """The member that serves the map to its clients.
 
     Attributes:
-        address: where clients reach it.
-        group: its group's number.
+        address: the address that clients connect to.
+        group: the member's group number.
         has_tls: whether clients need TLS.
-        replaced: the replaced clusters that it has heard of.
-        refusal: the error for its clients if its own is among them, or may be; otherwise empty.
+        replaced: the replaced clusters that the member knows of.
+        refusal: the error to send clients if the member's own cluster is or may be replaced, otherwise empty.
     """
 
     address: Address
@@ -57,12 +57,12 @@ class Viewer(NamedTuple):
 
 
 def encoded_map(store: str, addresses: str, listings: Sequence[Listing], viewer: Viewer) -> bytes:
-    """Return the map, as `_redis/connections/routing/cluster.pxd` describes it.
+    """Encode the map in the format described in `_redis/connections/routing/cluster.pxd`.
 
     Args:
         store: the name of the whole store.
-        addresses: those of all groups, as `tenure.connect` takes them.
-        listings: one for each group.
+        addresses: the addresses of all groups, in the format of `tenure.connect`.
+        listings: one listing per group.
         viewer: this member.
     """
     own, failed = viewer.address, 0
@@ -70,7 +70,7 @@ def encoded_map(store: str, addresses: str, listings: Sequence[Listing], viewer:
     shards: list[Any] = []
     nodes: list[bytes] = []
     for group, listing in enumerate(listings):
-        # redis-py rejects a map that lacks slots. So a group without a usable address gets one that nobody can dial.
+        # redis-py rejects a map with missing slots, so a group without a usable address gets a dummy one.
         master, *replicas = members = listing.members or [(own[0], 0)]
         owned, master_id = slots_of(group, len(listings)), node_id(master, group)
         failed += len(owned) * listing.has_failed
@@ -81,7 +81,7 @@ def encoded_map(store: str, addresses: str, listings: Sequence[Listing], viewer:
         if group == viewer.group and own not in members:  # clients expect a line with `myself`
             replicas.append(own)
         nodes += [node_line(one, own, group, b"slave " + master_id) + b"\n" for one in replicas]
-    # The state is always ok: ioredis would otherwise refuse the keys of the groups that work, too.
+    # Always report "ok". Otherwise ioredis would also reject keys in the healthy groups.
     info = {"state": "ok", "slots_assigned": SLOTS, "slots_ok": SLOTS - failed, "slots_pfail": 0, "slots_fail": failed}
     info |= {"known_nodes": len(nodes), "size": len(listings), "current_epoch": len(listings)}
     ours = listings[viewer.group]
@@ -103,23 +103,23 @@ def encoded_map(store: str, addresses: str, listings: Sequence[Listing], viewer:
 
 
 def text_of(address: Address) -> bytes:
-    """Redis writes an IPv6 address without brackets."""
+    """Format an address as Redis does, without brackets around IPv6 hosts."""
     return b"%b:%d" % (address[0].encode(), address[1])
 
 
 def node_id(address: Address, group: int) -> bytes:
-    """All members compute the same 40 digits for a node."""
+    """Return a node's 40-digit id, which is the same on every member."""
     return hashlib.blake2b(b"%d %b" % (group, text_of(address)), digest_size=20).hexdigest().encode()
 
 
 def node_line(address: Address, own: Address, group: int, role: bytes) -> bytes:
-    """A line of CLUSTER NODES, up to the slots. There is no cluster bus, so its port is 0."""
+    """Return a CLUSTER NODES line without its slots. The cluster bus port is 0, since there is no bus."""
     flags = b"myself," + role if address == own else role
     return b"%b %b@0 %b 0 0 %d connected" % (node_id(address, group), text_of(address), flags, group + 1)
 
 
 def shard_node(address: Address, group: int, listing: Listing, viewer: Viewer, *, is_master: bool) -> dict[bytes, Any]:
-    """A node of CLUSTER SHARDS. With TLS it has both ports, since clients differ in the one that they read."""
+    """Return a node's CLUSTER SHARDS entry. With TLS, both port fields are set, since clients read either."""
     host, port = address[0].encode(), address[1]
     return {
         b"id": node_id(address, group),
@@ -128,7 +128,7 @@ def shard_node(address: Address, group: int, listing: Listing, viewer: Viewer, *
         b"ip": host,
         b"endpoint": host,
         b"role": b"master" if is_master else b"replica",
-        b"replication-offset": 0,  # no replica returns old values, so none is to be preferred
+        b"replication-offset": 0,  # replicas never return stale values, so all are equally good
         b"health": b"fail" if listing.is_silent else b"online",
     }
 
@@ -136,7 +136,7 @@ def shard_node(address: Address, group: int, listing: Listing, viewer: Viewer, *
 def encoded_reply(value: Any, protocol: int) -> bytes:
     if isinstance(value, dict):
         head = b"%%%d\r\n" % len(value) if protocol == 3 else b"*%d\r\n" % (2 * len(value))
-        return head + b"".join(encoded_reply(one, protocol) for pair in value.items() for one in pair)
+        return head + b"".join(encoded_reply(element, protocol) for pair in value.items() for element in pair)
     if isinstance(value, list):
-        return b"*%d\r\n%b" % (len(value), b"".join(encoded_reply(one, protocol) for one in value))
+        return b"*%d\r\n%b" % (len(value), b"".join(encoded_reply(element, protocol) for element in value))
     return b":%d\r\n" % value if isinstance(value, int) else b"$%d\r\n%b\r\n" % (len(value), value)

@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 READ_BYTES = 1 << 16
 WRITE_BYTES = 1 << 16  # TLS reports no progress within one write
-FRESH_S = 0.02  # a connection that was used this recently is not checked
+FRESH_S = 0.02  # skip the liveness check if a connection was used this recently
 
 
 class Connection:
@@ -78,16 +78,16 @@ class Connection:
         return self._reach(*last, min(limit_s, self._left_s()))
 
     def _reach(self, family: int, target: Any, limit_s: float) -> socket.socket:
-        made = socket.socket(family)
+        sock = socket.socket(family)
         try:
-            self._process.close_in_children(made)
-            set_options(made)
-            made.settimeout(limit_s)
-            made.connect(target)
+            self._process.close_in_children(sock)
+            set_options(sock)
+            sock.settimeout(limit_s)
+            sock.connect(target)
         except BaseException:
-            made.close()
+            sock.close()
             raise
-        return made
+        return sock
 
     def _greet(self, password: str | None) -> None:
         share = None if self.member is None else self.member.share
@@ -119,7 +119,7 @@ class Connection:
             while sent < size:
                 sent += self._patiently(self._socket.send, request[sent : sent + WRITE_BYTES])
         except (ConnectionError, ssl.SSLEOFError) as error:
-            # A member refuses a huge request by its header and closes the connection. Its reply can still be read.
+            # A member rejects an oversized request after its header and disconnects, but its reply is still readable.
             if is_from_signal_handler(error):
                 raise
         while data := self._patiently(self._socket.recv, READ_BYTES):
@@ -131,7 +131,7 @@ class Connection:
         raise ConnectionError("the connection has ended")
 
     def _patiently(self, call: Callable[[Any], T], argument: object) -> T:
-        """Repeat a socket call until it succeeds, the deadline passes, or the member is found unresponsive."""
+        """Retry a socket call until it succeeds, the deadline passes, or the member is found unresponsive."""
         left_s = self._deadline - self._heard_at
         while left_s > 0:
             if (step_s := min(left_s, STEP_S, self._quiet_s / 2)) != self._step_s:
@@ -151,7 +151,7 @@ class Connection:
         raise TimeoutError("timed out")
 
     def is_usable(self) -> bool:
-        """Whether an idle connection is still open. A write that is sent on a dead one has an unknown outcome."""
+        """Whether this idle connection is still open. A write on a dead connection would have an unknown outcome."""
         if now_s() - self._heard_at < FRESH_S:
             return True
         if self.member is not None and self.member.left_at > self._heard_at:
@@ -167,7 +167,7 @@ class Connection:
         return False
 
     def close(self) -> None:
-        """Close the connection, also for forked children that have copies of the socket."""
+        """Close the connection, even if forked children hold copies of the socket."""
         try:
             if self._process.here[0]:  # in a forked child, a shutdown would end the parent's connection
                 socket.socket.shutdown(self._socket, socket.SHUT_RDWR)

@@ -1,7 +1,7 @@
-"""`GroupView`: chooses, from the sightings of one group's members, those that clients are sent to. No I/O, no clock.
+"""`GroupView`: chooses which of a group's members clients are sent to, based on sightings. No I/O, no clock.
 
-Two clusters can answer for one group, after a recovery or a restore. The choice never mixes them: it shuns a replaced
-cluster, and otherwise stays with the one in use while a member of it answers.
+After a recovery or a restore, two clusters can answer for one group. They are never mixed: a replaced cluster is
+avoided, and otherwise the cluster in use is kept as long as any of its members responds.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ UNSEEN = Sighting(Seen.SILENT, "it has not answered yet")
 
 
 class Choice(NamedTuple):
-    """What the map says about one group.
+    """The routing decision for one group.
 
     Attributes:
         named: the members that clients are sent to, the master first.
         usable: all members of the chosen cluster, whether they answer or not.
-        leader: the master, if it says that it leads.
-        is_silent: none of `usable` answers.
-        has_failed: it is silent, or has been without a leader for longer than an election takes.
-        shunned: the members that answer for a replaced cluster.
-        rivals: those that answer for any other cluster than the chosen one.
+        leader: the master, if it claims to be the leader.
+        is_silent: whether none of `usable` responds.
+        has_failed: whether the group is silent, or has been leaderless for longer than an election takes.
+        shunned: responding members of a replaced cluster.
+        rivals: responding members of any other cluster that was not chosen.
     """
 
     named: tuple[int, ...] = ()
@@ -45,15 +45,15 @@ class Choice(NamedTuple):
 
 
 class GroupView:
-    """One thread at a time may call its methods. Any thread may read its attributes.
+    """Tracks one group's members. The methods are not thread-safe, but any thread may read the attributes.
 
     Attributes:
-        sightings: the latest of each member.
+        sightings: the latest sighting of each member.
         choice: the result of the latest `choose`.
     """
 
     def __init__(self, group: int, ids: Iterable[int], own_id: int, election_s: float) -> None:
-        """`own_id` is the member that has this view, in whichever group. No election takes longer than `election_s`."""
+        """`own_id` is the local member, which may be in another group. `election_s` bounds an election's duration."""
         self.sightings = dict.fromkeys(ids, UNSEEN)
         self.choice = Choice()
         self._group, self._own_id, self._election_s = group, own_id, election_s
@@ -63,21 +63,21 @@ class GroupView:
         self._astray: set[int] = set()  # the members that have reported no leader while the group had one
 
     def note(self, id: int, sighting: Sighting) -> None:
-        """Record the news of a member. `choose` draws the conclusions."""
+        """Record a member's latest sighting. Call `choose` afterwards to act on it."""
         self.sightings[id] = sighting
-        # An older report does not count: it may be from the election that has just ended.
+        # Only mark a member on a fresh report: an older one may date from the election that just ended.
         if sighting.seen >= Seen.FOLLOWING:
             self._astray.discard(id)
         elif sighting.seen is Seen.LEADERLESS and self._is_led and self.choice.named[:1] != (id,):
             self._astray.add(id)
 
     def choose(self, replaced: Replaced, own_identity: int | None, now_s: float) -> None:
-        """Renew `choice`. `own_identity` is None until the member that has this view runs."""
+        """Recompute `choice`. `own_identity` is None until the local member is running."""
         seen = {id: one.seen for id, one in self.sightings.items() if one.seen > Seen.FOREIGN}
         identities = {id: self.sightings[id].identity for id in seen}
         if self._own_id in self.sightings:
             identities[self._own_id] = own_identity
-            # It runs, even if it cannot dial the address at which others reach it.
+            # The local member is up, even if it cannot reach its own advertised address.
             own = max(self.sightings[self._own_id].seen, Seen.LEADERLESS)
             seen[self._own_id] = Seen.SILENT if own_identity is None else own
         answering = [id for id in sorted(seen) if seen[id] > Seen.SILENT]
@@ -97,13 +97,13 @@ class GroupView:
             leader=named[0] if best is Seen.LEADING else None,
             is_silent=best is Seen.SILENT,
             has_failed=best is Seen.SILENT or now_s - self._led_at > self._election_s,
-            # A member that refuses this one has had no chance to name its identity.
+            # A member that rejects our connection has had no chance to report its identity.
             shunned=tuple(id for id in answering if id not in trusted and seen[id] > Seen.REFUSING),
             rivals=tuple(id for id in answering if id in trusted and id not in usable),
         )
 
     def _cluster(self, identities: dict[int, int], seen: dict[int, Seen]) -> int | None:
-        """Return the identity to use. A member serves the keys of its own group itself, so it has no choice there."""
+        """Return the identity of the cluster to use. For its own group, a member always uses its own cluster."""
         if self._own_id in identities:
             return identities[self._own_id]
 
@@ -113,7 +113,7 @@ class GroupView:
         return identities[max(identities, key=rank)] if identities else None
 
     def _named(self, seen: dict[int, Seen]) -> tuple[int, ...]:
-        """The master and the replicas. Among equals the master stays, since each change costs clients a connection."""
+        """Return the master, then the replicas. Ties keep the current master, since a change forces reconnects."""
         if not seen:
             return ()
         master = max(seen, key=lambda id: (seen[id], id not in self._astray, id in self.choice.named[:1]))

@@ -3,9 +3,9 @@
 Only that loop's thread may use a link, except for `retire`. A link has no task and no transport, only callbacks, and
 only its loop refers to it. So closing the loop frees its links. One timer serves the deadlines of all commands.
 
-A *tagged* command carries a number, and its result arrives later as a push message with that number. So it can wait
-without blocking the connection. Meanwhile the member sends heartbeats. `_redis/connections/requests/tagged.pxd` has the
-protocol.
+A *tagged* command carries a number, and its result arrives later as a push message with that number, so the command can
+wait without blocking the connection. The member sends heartbeats during the wait. The protocol is described in
+`_redis/connections/requests/tagged.pxd`.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 __all__ = ["Link", "Mode"]
 
 IDLE_S = 30.0  # a link closes after this long without a command
-FRESH_S = 0.02  # a link that was used this recently is not checked
+FRESH_S = 0.02  # skip the liveness check if a link was used this recently
 SHORTEST_STEP_S = 0.01
 BEAT_S = 0.75  # a heartbeat is late after this; a member sends two a second
 BATCH_BYTES = 1 << 18
@@ -49,7 +49,7 @@ class Mode:
     """The options of a link. Each kind of request has its own `Mode`, and so its own links.
 
     Attributes:
-        capacity: how many commands may be under way on one link; None: any number.
+        capacity: the maximum number of commands in flight on one link, or None for no limit.
         gathers: whether every command waits for the next loop iteration, so that several are sent together.
         blocks: whether a command may block the connection indefinitely, without heartbeats.
         is_tagged: whether the commands are tagged.
@@ -89,10 +89,10 @@ class Link:
         self._last_tag = 0
         self._is_connected = self._has_greeted = self._is_ready = False
         self._is_flushing = self._is_writing = self._is_retired = False
-        self._is_in_step = False  # if a step finds this set, a signal handler has raised in the middle of the last one
+        self._is_in_step = False  # left set if a signal handler raised in the middle of a step
         self._request_bytes = 0
         self._heard_at = now_s()
-        self._missed_at = math.inf  # since when heartbeats are missing although the address answers probes
+        self._missed_at = math.inf  # when heartbeats went missing even though the address answers probes
         self._due = math.inf
 
     def load(self) -> int:
@@ -138,7 +138,7 @@ class Link:
         return future
 
     def retire(self) -> None:
-        """Cancel the commands that wait on the member, and close the link once the others are answered. Any thread."""
+        """Cancel commands that are waiting on the member, and close once the others are answered. Thread-safe."""
         self._is_retired = True
         if (stream := self._stream) is not None and (self._mode.is_tagged or self._mode.blocks or not self.load()):
             stream.socket.end()  # the link's loop may never run again
@@ -166,7 +166,7 @@ class Link:
 
     def _step(self, step: Callable[..., None], *arguments: object) -> None:
         """Run a callback of the link, and close the link on an I/O error. Does nothing in a forked child."""
-        if not self._here[0]:  # a forked child runs its parent's loop
+        if not self._here[0]:  # this is a forked child running its parent's loop
             return
         if self.is_closed or self._is_in_step:
             self.close()
@@ -175,11 +175,11 @@ class Link:
         try:
             step(*arguments)
         except (OSError, ValueError, ReplyError) as error:  # ValueError: a reply in another protocol
-            is_foreign = is_from_signal_handler(error)
+            is_from_signal = is_from_signal_handler(error)
             is_broken = isinstance(error, ConnectionError) or type(error) is ValueError
-            is_stranger = is_broken and self._is_connected and not self._is_ready
-            self.close(None if is_foreign else ConnectionError(NO_MEMBER_THERE) if is_stranger else error)
-            if is_foreign:
+            is_wrong_server = is_broken and self._is_connected and not self._is_ready
+            self.close(None if is_from_signal else ConnectionError(NO_MEMBER_THERE) if is_wrong_server else error)
+            if is_from_signal:
                 raise
         self._is_in_step = False
 
@@ -193,8 +193,8 @@ class Link:
                 error = failure
                 continue
             self._heard_at = now_s()
-            number = self._stream.socket.fileno()
-            self.loop.remove_reader(number)  # in a forked child, the loop may still list a socket of the parent's
+            fd = self._stream.socket.fileno()
+            self.loop.remove_reader(fd)  # in a forked child, the loop may still list a socket of the parent's
             self._watch_writable(self._stream)
             return
         raise error or OSError("the name has no address")
@@ -202,9 +202,9 @@ class Link:
     def _drop_stream(self) -> None:
         if (stream := self._stream) is None or not self._here[0]:
             return
-        if not self.loop.is_closed() and (number := stream.socket.fileno()) >= 0:
-            self.loop.remove_reader(number)
-            self.loop.remove_writer(number)
+        if not self.loop.is_closed() and (fd := stream.socket.fileno()) >= 0:
+            self.loop.remove_reader(fd)
+            self.loop.remove_writer(fd)
         stream.socket.end()
         stream.socket.close()
         self._stream, self._is_writing = None, False
@@ -323,14 +323,14 @@ class Link:
             self._tell([b"TENURE.CANCEL", b"%d" % tag])
 
     def _tell(self, arguments: Sequence[bytes]) -> None:
-        """Send a command whose reply nobody awaits."""
+        """Send a command and ignore its reply."""
         future = self.loop.create_future()
         future.add_done_callback(asyncio.Future.exception)
         self._unsent.append(((future, math.inf, QUIET_S, 0), encode_command(arguments)))
         self._flush_soon()
 
     def _close_if_left(self, future: asyncio.Future[Any]) -> None:
-        """Close the link if the caller of its blocking command has given up. Nothing else withdraws that command."""
+        """Close the link if the caller abandoned its blocking command, which is the only way to withdraw it."""
         if self._asked and self._asked[0][0] is future:
             self.close()
 
@@ -343,7 +343,7 @@ class Link:
     def _wake_at(self, due: float, now: float) -> None:
         """Schedule `_tick` for the time `due`.
 
-        Earlier timers are not cancelled, since a reference to one would keep the link alive after its loop.
+        Earlier timers are not cancelled, since keeping a reference to one would make the link outlive its loop.
         """
         self.loop.call_later(max(due - now, 0.0), self._tick, due)
         self._due = due
@@ -358,7 +358,9 @@ class Link:
             self._step(self._check, now)
         finally:
             live = self._live()
-            due = min([now + (STEP_S if self.load() else IDLE_S), *(min(one[1], now + one[2] / 2) for one in live)])
+            due = min(
+                [now + (STEP_S if self.load() else IDLE_S), *(min(entry[1], now + entry[2] / 2) for entry in live)]
+            )
             if not self.is_closed:
                 self._wake_at(max(due, now + SHORTEST_STEP_S), now)
 
@@ -391,8 +393,8 @@ class Link:
     def _check_beats(self, now: float, quiet_s: float) -> None:
         """Probe the member if heartbeats are late, and raise `TimeoutError` if the link should be abandoned.
 
-        A *probe* is a read on a new connection. If probes succeed but no heartbeats arrive, the address now leads to
-        another member, as behind a load balancer.
+        A *probe* is a read on a new connection. If probes succeed but no heartbeats arrive, the address now points to a
+        different member, which can happen behind a load balancer.
         """
         member = self._member
         if is_silent := now - self._heard_at >= (quiet_s if self._asked else BEAT_S):

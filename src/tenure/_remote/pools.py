@@ -1,7 +1,7 @@
 """The connection pools of one store in one process: `Connections` for blocking callers, `Links` for event loops.
 
-A *member* is one server of the Raft group. Any thread. All state changes in single operations, so a caller may be
-interrupted anywhere.
+A *member* is one server of the Raft group. The pools are thread-safe. Every state change is a single operation, so a
+caller can be interrupted at any point.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Connections:
         self.users: set[object] = set()
 
     def take(self, member: Member) -> Connection | None:
-        """Return an idle connection to this member. Dead ones, and those to other members, are closed on the way."""
+        """Return an idle connection to `member`, or None. Closes any it finds that are dead or go to other members."""
         while self.idle:
             try:
                 connection = self.idle.pop()

@@ -35,7 +35,7 @@ def fields_of(reply: object) -> dict[bytes, Any]:
 
 
 def wrong_group(refusal: str) -> str | None:
-    """If HELLO was refused because the member is not in the group that it named, return what the member is."""
+    """If HELLO was rejected for naming the wrong group, return the explanation. Otherwise return None."""
     if refusal.startswith(NO_GROUPS):
         return "this member belongs to a store with one group, or runs a release without groups"
     return refusal.removeprefix(WRONG_GROUP) if refusal.startswith(WRONG_GROUP) else None
@@ -52,11 +52,11 @@ class Replies:
 
     def __init__(self) -> None:
         self._parts: list[bytes] = []  # the received chunks of an incomplete line or string
-        self._missing = 0  # the bytes that an incomplete string still lacks
+        self._missing = 0  # bytes still needed to complete a string
         self._open: list[tuple[list[Any], int]] = []  # incomplete arrays and their sizes, the innermost last
 
     def feed(self, data: bytes) -> list[Any]:
-        """Return the replies that these bytes complete. Raises `ValueError` for another protocol."""
+        """Parse `data`, and return any completed replies. Raises `ValueError` if the data is not valid RESP."""
         if parts := self._parts:
             parts.append(data)
             self._missing -= len(data)
@@ -64,32 +64,32 @@ class Replies:
                 return []
             data, self._missing = b"".join(parts), 0
             parts.clear()
-        replies, at, total = [], 0, len(data)
+        replies, offset, total = [], 0, len(data)
         value: Any
-        while at < total:
-            if (end := data.find(b"\r\n", at)) < 0:
-                if total - at > MAX_LINE:
+        while offset < total:
+            if (end := data.find(b"\r\n", offset)) < 0:
+                if total - offset > MAX_LINE:
                     raise ValueError(MALFORMED)
                 break
-            kind, line, following = data[at], data[at + 1 : end], end + 2
+            kind, line, following = data[offset], data[offset + 1 : end], end + 2
             if kind in (BULK, TEXT):
                 stop = following + int(line)
                 if stop + 2 > total:
                     self._missing = stop + 2 - total
                     break
                 if stop < following:
-                    value, at = None, following
+                    value, offset = None, following
                 else:  # a verbatim string begins with its format, "txt:"
-                    value, at = data[following if kind == BULK else following + 4 : stop], stop + 2
+                    value, offset = data[following if kind == BULK else following + 4 : stop], stop + 2
             else:
-                value, at = scalar(kind, line), following
+                value, offset = scalar(kind, line), following
                 if kind in (ARRAY, MAP, PUSH) and (size := int(line) * (2 if kind == MAP else 1)) > 0:
                     self._open.append((value, size))
                     continue
             if not self._open or (value := self._add(value)) is not None:
                 replies.append(value)
-        if at < total:
-            parts.append(data[at:])
+        if offset < total:
+            parts.append(data[offset:])
         return replies
 
     def _add(self, value: Any) -> list[Any] | None:

@@ -1,4 +1,4 @@
-"""`Observer`: keeps a connection to one member of a store with several groups, and reports what that member is."""
+"""`Observer`: keeps a connection to one member of a store with several groups, and reports that member's state."""
 
 from __future__ import annotations
 
@@ -25,30 +25,30 @@ if TYPE_CHECKING:
 __all__ = ["Contact", "Observer", "Seen", "Sighting"]
 
 INTERVAL_S = 0.25
-USERS_EVERY = 8  # intervals
+USERS_EVERY = 8  # fetch the users once per this many intervals
 READ_BYTES = 1 << 16
 
 
 class Seen(enum.IntEnum):
-    """What a member has turned out to be. Clients are sent to the greatest."""
+    """The observed state of a member. Clients are sent to the member with the highest value."""
 
-    FOREIGN = 0  # it belongs to another group or store
+    FOREIGN = 0  # belongs to another group or store
     SILENT = 1
-    REFUSING = 2  # it runs, but does not accept this member's credentials, or the reverse
+    REFUSING = 2  # running, but one side rejects the other's credentials
     LEADERLESS = 3
     FOLLOWING = 4
     LEADING = 5
 
 
 class Sighting(NamedTuple):
-    """The latest news of a member.
+    """The latest observation of a member.
 
     Attributes:
-        seen: what it is.
-        error: why it is foreign, silent or refusing.
-        users: a leader's Redis users, as ACL LIST shows them; None: unknown.
-        identity: that of its cluster, as it last named it; see `identity_in`.
-        replaced: the replaced clusters that it has heard of.
+        seen: the member's state.
+        error: why the member is foreign, silent or refusing.
+        users: a leader's Redis users, as ACL LIST shows them, or None if unknown.
+        identity: the cluster identity that the member last reported; see `identity_in`.
+        replaced: the replaced clusters that the member knows of.
     """
 
     seen: Seen
@@ -59,12 +59,12 @@ class Sighting(NamedTuple):
 
 
 class Contact(NamedTuple):
-    """How a member talks to the others, as their client.
+    """The settings with which a member connects to the others as a client.
 
     Attributes:
-        store: the name that they must report.
+        store: the store name that they must report.
         password: the Redis password.
-        trust: returns the present TLS context; None: no TLS.
+        trust: returns the current TLS context, or None without TLS.
         answer_s: a member that is silent for this long counts as down.
         has_tls: whether `trust` returns a context.
     """
@@ -77,12 +77,12 @@ class Contact(NamedTuple):
 
 
 class Observer:
-    """One event loop."""
+    """Polls one member's role. Must be used from a single event loop."""
 
     def __init__(self, address: Address, share: Share, contact: Contact, report: Callable[[Sighting], None]) -> None:
         self._address, self._share, self._contact, self._report = address, share, contact, report
-        self._is_foreign = False  # until it has been accepted: an address does not become safe by falling silent
-        self._identity: int | None = None  # it outlasts a silence for the same reason
+        self._is_foreign = False  # stays set until a handshake succeeds: going silent does not make an address safe
+        self._identity: int | None = None  # kept during silence for the same reason
 
     async def run(self) -> None:
         """Report after each answer and each failure, until the task is cancelled."""
@@ -90,14 +90,14 @@ class Observer:
             try:
                 await self._follow()
             except ReplyError as error:
-                what = wrong_group(str(error))
-                self._is_foreign |= what is not None
-                # A member that cannot check the password now has not refused it.
+                reason = wrong_group(str(error))
+                self._is_foreign |= reason is not None
+                # Being temporarily unable to check the password is not a rejection.
                 seen = Seen.SILENT if str(error).startswith(ELSEWHERE) else Seen.REFUSING
-                self._fail(seen, what or f"it answers {error}")
+                self._fail(seen, reason or f"it answers {error}")
             except (ssl.SSLError, CredentialsError) as error:
                 self._fail(Seen.SILENT if isinstance(error, ssl.SSLEOFError) else Seen.REFUSING, str(error))
-            except Exception as error:  # noqa: BLE001 - also a reply in another protocol, which must not freeze the map
+            except Exception as error:  # noqa: BLE001 - nothing may freeze the map, not even a non-Redis reply
                 self._fail(Seen.SILENT, str(error) or "it does not answer")
             await asyncio.sleep(INTERVAL_S)
 
@@ -131,10 +131,10 @@ class Observer:
                     users = frozenset(await self._ask(b"ACL", b"LIST"))
                 rounds += 1
                 seen = Seen.LEADING
-            fields = fields_of(role[3 if seen is Seen.LEADING else 5 :])  # behind what Redis replies
+            fields = fields_of(role[3 if seen is Seen.LEADING else 5 :])  # after Redis's standard fields
             self._identity = identity_in(fields)
             self._report(Sighting(seen, "", users, self._identity, replaced_in(fields)))
-            with contextlib.suppress(TimeoutError):  # the end of its process ends this wait at once
+            with contextlib.suppress(TimeoutError):  # returns immediately if the member's process exits
                 async with asyncio.timeout(INTERVAL_S):
                     await self._reader.read(1)
                 raise ConnectionError("it has closed the connection")

@@ -22,15 +22,15 @@ __all__ = ["Target", "resolve", "resolve_async", "set_options"]
 Target: TypeAlias = "tuple[int, Any]"  # a family, and an address for `connect`
 
 KEPT_S = 2.0  # a lookup's result is cached, so that a caller that timed out finds it at its next attempt
-# Keepalives keep a firewall from forgetting an idle connection, and notice a dead machine within 30 s.
+# Keepalives stop firewalls from dropping idle connections, and detect a dead machine within 30 s.
 KEEPALIVE = [
     (getattr(socket, name), value)
     for name, value in {"TCP_KEEPIDLE": 15, "TCP_KEEPALIVE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}.items()
     if hasattr(socket, name)
 ]
 
-# `socket` would import this codec during the first call. A child that is forked meanwhile inherits the import's lock
-# without the thread that holds it, and hangs.
+# Load this codec now, or `socket` would import it during the first call. A child forked at that moment would inherit
+# the import lock without the thread that holds it, and hang.
 codecs.lookup("idna")
 
 lookups: PerProcess[dict[tuple[str, int], asyncio.Task[list[Target] | OSError]]] = PerProcess(dict)
@@ -46,8 +46,8 @@ def set_options(one: _socket.socket) -> None:
 
 def resolve(address: tuple[str, int], limit_s: float) -> list[Target]:
     """Resolve a host and port to (family, address) pairs within `limit_s` seconds, or raise `OSError`."""
-    if found := numeric(address):
-        return found
+    if targets := numeric(address):
+        return targets
     try:
         return checked(background().run(partial(shared_lookup, lookups.get(), address), limit_s))
     except Overdue:
@@ -60,8 +60,8 @@ def resolve(address: tuple[str, int], limit_s: float) -> list[Target]:
 
 async def resolve_async(address: tuple[str, int], limit_s: float) -> list[Target]:
     """The asyncio form of `resolve`."""
-    if found := numeric(address):
-        return found
+    if targets := numeric(address):
+        return targets
     try:
         return checked(await background().run_async(partial(shared_lookup, lookups.get(), address), limit_s))
     except Overdue:
@@ -81,10 +81,10 @@ def numeric(address: tuple[str, int]) -> list[Target]:
 
 def lookup(address: tuple[str, int]) -> list[Target] | OSError:
     try:
-        found = unpatched("socket", "getaddrinfo")(*address, 0, socket.SOCK_STREAM)
+        records = unpatched("socket", "getaddrinfo")(*address, 0, socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:
         return OSError(f"the name {address[0]} cannot be resolved: {error}")
-    return [(family, target) for family, _, _, _, target in found]
+    return [(family, target) for family, _, _, _, target in records]
 
 
 async def shared_lookup(

@@ -32,7 +32,7 @@ class Socket(_socket.socket):
     here: Mark = NOWHERE
 
     def end(self) -> None:
-        """Shut the connection down, even if forked children have copies. Does nothing in such a child. Any thread."""
+        """Shut down the connection, even if forked children hold copies. A no-op in such a child. Thread-safe."""
         if self.here[0]:
             try:  # at interpreter exit, the module's globals may be gone
                 self.shutdown(2)  # both directions
@@ -45,10 +45,10 @@ class Socket(_socket.socket):
 
 
 class Stream:
-    """A non-blocking connection with a send buffer. The constructor begins to connect.
+    """A non-blocking connection with a send buffer. The constructor starts connecting.
 
     Attributes:
-        backlog: bytes that the socket has not taken yet.
+        backlog: bytes waiting to be written to the socket.
         is_secure: whether the TLS handshake is complete, or none is needed.
     """
 
@@ -84,7 +84,7 @@ class Stream:
         self.drain()
 
     def drain(self) -> None:
-        """Send as much of the backlog as the socket takes."""
+        """Send as much of the backlog as the socket accepts."""
         try:
             sent = self.socket.send(self.backlog)
         except BlockingIOError:

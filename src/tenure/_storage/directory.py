@@ -1,4 +1,4 @@
-"""What Python uses of `directory.pyx`."""
+"""The Python exports of `directory.pyx`."""
 
 # ruff: noqa: F401
 from tenure._storage.compiled import DirectoryLock, identity_of

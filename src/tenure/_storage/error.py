@@ -1,4 +1,4 @@
-"""What Python uses of `error.pyx`."""
+"""The Python exports of `error.pyx`."""
 
 # ruff: noqa: F401
 from tenure._storage.compiled import REMEDIES, owner_of

@@ -1,4 +1,4 @@
-"""What Python uses of `inspection.pyx`."""
+"""The Python exports of `inspection.pyx`."""
 
 # ruff: noqa: F401
 from tenure._storage.compiled import WHAT, LogReader, intact_batches, intact_header

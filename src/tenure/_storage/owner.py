@@ -1,4 +1,4 @@
-"""What Python uses of `owner.pyx`."""
+"""The Python exports of `owner.pyx`."""
 
 # ruff: noqa: F401
 from tenure._storage.compiled import keep_owner

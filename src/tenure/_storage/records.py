@@ -1,4 +1,4 @@
-"""What the log stores, as Python sees it: for tests and tools."""
+"""Python representations of the log's records, for tests and tools."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ class HardState(NamedTuple):
 
     term: int = 0
     vote: int = 0
-    commit: int = 0  # the highest index that it knew to be committed
-    promise_bound_ns: int = 0  # its longest promise
-    founders: int = 0  # digest of the list for which it gave its founding vote
-    group_nonce: int = 0  # identifies the group that its entries belong to
-    word_term: int = 0  # the last entry that it acknowledged, while its log ends before it
+    commit: int = 0  # the highest index known to be committed
+    promise_bound_ns: int = 0  # the length of the member's longest promise
+    founders: int = 0  # digest of the member list in the founding vote
+    group_nonce: int = 0  # identifies the group that the entries belong to
+    word_term: int = 0  # the last acknowledged entry, if the log no longer reaches it
     word_index: int = 0
 
 
@@ -40,7 +40,7 @@ class Snapshot(NamedTuple):
 
 
 class RecoveredGroup(NamedTuple):
-    """A group as the log knows it: entries follow the snapshot."""
+    """A group's state as recovered from the log. The entries follow the snapshot."""
 
     hard: HardState
     snapshot: Snapshot | None
@@ -64,12 +64,12 @@ class Batch(NamedTuple):
     size: int
     number: int
     synced: int  # how much of the log was durable when the batch was written
-    closes: bool  # the last one of its segment
+    closes: bool  # whether this is the segment's last batch
     records: list[Record]
 
 
 class Segment(NamedTuple):
-    """One file of the log, as far as it was read."""
+    """One log file, as far as it has been read."""
 
     name: str
     sequence: int
@@ -79,4 +79,4 @@ class Segment(NamedTuple):
     end: int  # the end of its last intact batch
     batches: int
     closed: bool
-    torn: bool  # bytes that are no valid batch follow `end`
+    torn: bool  # whether invalid data follows `end`

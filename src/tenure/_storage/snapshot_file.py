@@ -1,4 +1,4 @@
-"""What Python uses of `snapshot_file.pyx`."""
+"""The Python exports of `snapshot_file.pyx`."""
 
 # ruff: noqa: F401
 from tenure._storage.compiled import SnapshotFolder

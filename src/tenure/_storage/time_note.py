@@ -1,4 +1,4 @@
-"""What Python uses of `time_note.pyx`."""
+"""The Python exports of `time_note.pyx`."""
 
 # ruff: noqa: F401
 from tenure._storage.compiled import read_note, write_note

@@ -1,4 +1,4 @@
-"""What Python uses of `wal.pyx`."""
+"""The Python exports of `wal.pyx`."""
 
 # ruff: noqa: F401
 from tenure._storage.compiled import WriteAheadLog

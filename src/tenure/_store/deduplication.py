@@ -1,4 +1,4 @@
-"""What Python uses of `deduplication.pyx`."""
+"""The Python exports of `deduplication.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.compiled import encode_deduplicated as encode

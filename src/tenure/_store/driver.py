@@ -1,4 +1,4 @@
-"""What Python uses of `driver.pyx`."""
+"""The Python exports of `driver.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.compiled import BLOCKED, KINDS, MALFORMED, NO_MEMORY, TOO_LARGE, Driver, touched_by

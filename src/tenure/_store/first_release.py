@@ -1,4 +1,4 @@
-"""What Python uses of `first_release.pyx`."""
+"""The Python exports of `first_release.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.compiled import EarlierMachine

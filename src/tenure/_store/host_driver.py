@@ -1,4 +1,4 @@
-"""What Python uses of `host_driver.pyx`."""
+"""The Python exports of `host_driver.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.compiled import HostDriver

@@ -1,4 +1,4 @@
-"""What Python uses of `machine.pyx`."""
+"""The Python exports of `machine.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.compiled import KeyValueMachine

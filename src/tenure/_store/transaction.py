@@ -1,4 +1,4 @@
-"""What Python uses of `transaction.pyx`."""
+"""The Python exports of `transaction.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.compiled import CHANGED, DONE, FULL

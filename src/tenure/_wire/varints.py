@@ -12,7 +12,7 @@ VARINT_PATTERN = rb"[\x80-\xff]*[\x00-\x7f]"  # a regular expression skips varin
 
 
 def append_varint(buffer: bytearray, number: int) -> None:
-    """Append the shortest encoding of a number that is not negative."""
+    """Append the shortest encoding of a non-negative integer."""
     while number >= 0x80:
         buffer.append(number & 0x7F | 0x80)
         number >>= 7
@@ -20,7 +20,7 @@ def append_varint(buffer: bytearray, number: int) -> None:
 
 
 def encode_varint(number: int) -> bytes:
-    """Return the shortest encoding of a number that is not negative."""
+    """Return the shortest encoding of a non-negative integer."""
     append_varint(buffer := bytearray(), number)
     return bytes(buffer)
 

@@ -9,14 +9,14 @@ if TYPE_CHECKING:
 
 
 store: Store
-"""The project's store, shared by all its processes on a machine. A command opens it at its first use."""
+"""The project's store, shared by all its processes on a machine. Management commands open it on first use."""
 
 __all__ = ["store"]
 
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
-        """A command that never uses the store must not open it: `collectstatic` runs while an image is built."""
+        """Provide `store` lazily, so that commands such as `collectstatic` can run during an image build."""
         if name != "store":
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         from tenure.django._stores import imported_store

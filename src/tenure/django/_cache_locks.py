@@ -1,4 +1,4 @@
-"""`CacheLock`: what `cache.lock` returns. It has the calls of redis-py's lock, on a lock of the store."""
+"""`CacheLock`: redis-py's lock API on top of a store lock, as returned by `cache.lock`."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ NOT_HELD = "this lock object is not held: it was not acquired, or its `timeout` 
 
 
 class CacheLock:
-    """The lock that `cache.lock` returns, for `with`. It has the calls of redis-py's lock.
+    """The context manager that `cache.lock` returns. It has the same methods as redis-py's lock.
 
-    With a `timeout` it expires after that time, as in Redis. Without one, it is renewed while its process lives.
+    With a `timeout`, the lock expires after that time, as in Redis. Otherwise it is renewed while the process runs.
     """
 
     def __init__(
@@ -45,7 +45,7 @@ class CacheLock:
         thread_local: bool,
         guard: Callable[[Callable[[], Any]], Any] | None,
     ) -> None:
-        """`guard` makes a call unless an outage is known. With it, waits are made in steps, so that they notice one."""
+        """`guard` wraps calls to fail fast in an outage. If it is given, waits are split up to detect outages."""
         self._data, self._name, self._timeout_s = data, name, timeout_s
         self._guarded = guard or (lambda call: call())
         self._max_wait_s = math.inf if guard is None else STEP_S
@@ -55,18 +55,18 @@ class CacheLock:
     def acquire(
         self, sleep: float | None = None, blocking: bool | None = None, blocking_timeout: float | None = None
     ) -> bool:
-        """Take the lock.
+        """Acquire the lock.
 
         Args:
-            sleep: is ignored, since waiters queue.
-            blocking: whether to wait for another holder; None: as given to `cache.lock`.
-            blocking_timeout: seconds to wait; None: as given to `cache.lock`.
+            sleep: ignored, since waiters are queued.
+            blocking: whether to wait if the lock is held. Defaults to the value given to `cache.lock`.
+            blocking_timeout: seconds to wait. Defaults to the value given to `cache.lock`.
 
         Returns:
-            True, or False if another client still has the lock.
+            True if the lock was acquired, or False if another client still holds it.
 
         Raises:
-            Timeout, OutcomeUnknown: the store does not answer, also with "fail_open".
+            Timeout, OutcomeUnknown: the store is not responding. Raised even with "fail_open".
         """
         wait_s = self._blocking_timeout_s if blocking_timeout is None else blocking_timeout
         if not (self._blocking if blocking is None else blocking):
@@ -85,7 +85,7 @@ class CacheLock:
                 acquisition = Acquisition(Terms(backend, self._name, self._timeout_s), Block(Entry(), reenters=False))
                 try:
                     acquisition.take(now_s() + wait_s)
-                except BaseException:  # the group may grant it to nobody, for the whole `timeout`
+                except BaseException:  # otherwise a late grant would block others for the whole `timeout`
                     renewals().add(acquisition)
                     renewals().abandon(acquisition)
                     raise
@@ -105,7 +105,7 @@ class CacheLock:
             self._send(held.request(locks.GIVE_BACK))
 
     def extend(self, additional_time: float, replace_ttl: bool = False) -> bool:
-        """Extend the TTL, and return True. A lock without a `timeout` is renewed anyway, and does not change.
+        """Extend the TTL, and return True. This has no effect on a lock without a `timeout`, which renews itself.
 
         Args:
             additional_time: seconds to add to the remaining TTL.
@@ -115,16 +115,17 @@ class CacheLock:
             InvalidArgument: this object does not hold the lock.
         """
         if isinstance(held := self._held(), Acquisition):
-            asked = now_s()
-            ttl_s = additional_time + (0 if replace_ttl else max(0.0, held.expires_at - asked))
+            asked_at = now_s()
+            ttl_s = additional_time + (0 if replace_ttl else max(0.0, held.expires_at - asked_at))
             ttl_ms = bounded_ms("additional_time", duration_ms("additional_time", ttl_s))
             self._send(locks.encode(locks.KEEP, self._name, held.holder, ttl_ms))
-            held.expires_at = asked + ttl_s
+            held.expires_at = asked_at + ttl_s
         return True
 
     def reacquire(self) -> bool:
-        """Reset the TTL to `timeout`, and return True. Raises `InvalidArgument` if this object does not
-        hold the lock.
+        """Reset the TTL to `timeout`, and return True.
+
+        Raises `InvalidArgument` if this object does not hold the lock.
         """
         return self.extend(self._timeout_s or 0, replace_ttl=True)
 
@@ -157,6 +158,6 @@ class CacheLock:
         return None if owner is None else int(owner.token)
 
     def _send(self, request: bytes) -> None:
-        """A release is tried even in a known outage, since others would wait for the TTL."""
+        """Send a release or renewal, even in a known outage, since others would have to wait out the TTL."""
         if not locks.decode(self._data.backend.send(request, self._data.timeout_s)):
             raise InvalidArgument(NOT_HELD)

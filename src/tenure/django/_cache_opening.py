@@ -1,4 +1,4 @@
-"""Opens the store of a cache with "fail_open". After one failure, only the background tries again. Any thread."""
+"""Opens the store for a cache with "fail_open". After a failure, it retries only in the background. Thread-safe."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ unreachable: PerProcess[dict[object, TenureError]] = PerProcess(dict)
 
 
 def store_for_cache(location: Any, *, fails_open: bool) -> Store:
-    """Like `store_of`. With `fails_open`, it raises `Timeout` at once while the store is known to be unreachable."""
+    """Like `store_of`, but with `fails_open`, raise `Timeout` immediately if the store is known to be unreachable."""
     failed = unreachable.get()
-    if failed and location in opened:  # `store_of` would wait for the attempt to open another store
+    if failed and location in opened:  # `store_of` would block while another store is being opened
         return opened[location]
-    if fails_open and location in failed and may_keep_threads():  # else nothing would try again
+    if fails_open and location in failed and may_keep_threads():  # retries need a background thread
         raise Timeout(SKIPPED)
     try:
         store: Store = store_of(location)

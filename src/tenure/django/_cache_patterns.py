@@ -18,13 +18,13 @@ def escape(text: str) -> str:
 
 
 def escape_unclosed(pattern: bytes) -> bytes:
-    """Escape each "[" that no "]" follows. Otherwise `PART` would search the whole rest for each of them."""
+    """Escape each "[" with no "]" after it. Otherwise `PART` would rescan the rest of the pattern for each."""
     end = closed.end() if (closed := UP_TO_LAST_BRACKET.match(pattern)) else 0
     return pattern[:end] + OPENING_BRACKET.sub(lambda found: found[1] or b"\\[", pattern[end:])
 
 
 def compile_pattern(pattern: bytes) -> tuple[bytes, re.Pattern[bytes]]:
-    """Return the prefix of all keys that match, and an expression for `fullmatch`."""
+    """Return the pattern's literal prefix, and an equivalent regular expression for `fullmatch`."""
     prefix, is_literal, runs = bytearray(), True, [bytearray()]
     for escaped, stars, any_byte, negation, members, plain in PART.findall(escape_unclosed(pattern)):
         is_literal = is_literal and bool(escaped or plain)
@@ -33,10 +33,10 @@ def compile_pattern(pattern: bytes) -> tuple[bytes, re.Pattern[bytes]]:
         if stars:
             runs.append(bytearray())
         elif members:
-            bounds = (sorted((low or one, high or one)) for low, high, one in MEMBER.findall(members))
+            bounds = (sorted((low or single, high or single)) for low, high, single in MEMBER.findall(members))
             runs[-1] += b"[%b%b]" % (negation, b"".join(b"-".join(map(re.escape, pair)) for pair in bounds))
         else:
             runs[-1] += b"." if any_byte else re.escape(escaped or plain)
-    middle = b"".join(b"(?>.*?%b)" % bytes(run) for run in runs[1:-1])  # atomic, or many stars would take for ever
+    middle = b"".join(b"(?>.*?%b)" % bytes(run) for run in runs[1:-1])  # atomic groups avoid exponential backtracking
     end = b".*" + runs[-1] if len(runs) > 1 else b""
     return bytes(prefix), re.compile(bytes(runs[0] + middle + end), re.DOTALL)

@@ -1,4 +1,4 @@
-"""System checks. They open no store and no port, so they can run beside the service or while an image is built."""
+"""Django system checks. They open no store or port, so they can run alongside the service or during an image build."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ CACHED_SESSIONS = ("django.contrib.sessions.backends.cache", "django.contrib.ses
 
 
 def member(value: Value | None, given: Mapping[str, Any]) -> tuple[str, MemberArguments] | None:
-    """Return a store's directory and its member's arguments; None for a URL. It raises as `tenure.open` would."""
+    """Return a store's directory and member arguments, or None for a URL. Raises the same errors as `tenure.open`."""
     inspect.signature(tenure.open).bind(None, **given)
     refuse_address(value)
     location, arguments = location_of(value), MemberArguments(**fields_of(MemberArguments, given))
@@ -56,7 +56,7 @@ def member(value: Value | None, given: Mapping[str, Any]) -> tuple[str, MemberAr
 
 
 def warnings_of(found: tuple[str, MemberArguments] | None, subject: str) -> list[Any]:
-    """What depends on the machine is no error, since that would stop `migrate` in a container without the files."""
+    """Return machine-specific problems as warnings. Errors would stop `migrate` in a container without the files."""
     if found is None:
         return []
     from tenure._configuration.validation import check_machine
@@ -75,7 +75,7 @@ def warnings_of(found: tuple[str, MemberArguments] | None, subject: str) -> list
 
 
 def check_store(**_: object) -> list[Any]:
-    """Check `TENURE_URL`, `TENURE_OPTIONS` and the variables. Tests use none of them."""
+    """Check `TENURE_URL`, `TENURE_OPTIONS` and the environment variables. Skipped in tests, which ignore them."""
     if stand_in.is_installed():
         return []
     if None in opened and is_testing():
@@ -83,20 +83,20 @@ def check_store(**_: object) -> list[Any]:
         return [checks.Error("Tests would change the real store, which is open already.", hint, id="tenure.E004")]
     with doubts.collected() as messages:
         try:
-            found = warnings_of(member(project_value(), options()), "The store")
+            problems = warnings_of(member(project_value(), options()), "The store")
         except (TenureError, ImportError) as error:
             hint = 'In the settings: TENURE_URL = os.environ.get("TENURE_URL", BASE_DIR / "data")'
             is_about_value = getattr(error, "details", {}).get("field") == "TENURE_URL"
-            found = [
+            problems = [
                 checks.Error(f"The store cannot be opened: {error}", hint if is_about_value else None, id="tenure.E001")
             ]
         except TypeError as error:
-            found = [checks.Error(f"TENURE_OPTIONS must hold arguments of tenure.open: {error}", id="tenure.E002")]
-    return found + [checks.Warning(message, id="tenure.W005") for message in messages]
+            problems = [checks.Error(f"TENURE_OPTIONS must hold arguments of tenure.open: {error}", id="tenure.E002")]
+    return problems + [checks.Warning(message, id="tenure.W005") for message in messages]
 
 
 def check_location(alias: str, location: Value) -> list[Any]:
-    """Check a cache's own store. The variables are meant for the project's, whose check reports on them."""
+    """Check a cache's separate store. Environment variables apply to the project's store, and are checked there."""
     try:
         with doubts.collected():
             return warnings_of(member(location, {"shared": True}), f"The store of the cache {alias!r}")
@@ -106,10 +106,10 @@ def check_location(alias: str, location: Value) -> list[Any]:
 
 
 def check_deployment(**_: object) -> list[Any]:
-    """For `check --deploy`."""
+    """Warn in `check --deploy` if the store is not shared between machines."""
     try:
         with doubts.collected():
-            found = member(project_value(), options())
+            local_member = member(project_value(), options())
             is_in_memory = isinstance(location_of(project_value()), MemoryUrl)
     except (TenureError, ImportError, TypeError):  # `check_store` reports it
         return []
@@ -118,7 +118,7 @@ def check_deployment(**_: object) -> list[Any]:
         return [
             checks.Warning(message, hint="Give a directory, or the URL of members or PostgreSQL.", id="tenure.W002")
         ]
-    if found is None or len(found[1].members or ()) > 1:
+    if local_member is None or len(local_member[1].members or ()) > 1:
         return []
     message = "The store has one member. Each machine that runs this project has separate locks, limits and sessions."
     hint = "For several machines, list their members, or give a URL. For one machine, silence this check."
@@ -126,34 +126,34 @@ def check_deployment(**_: object) -> list[Any]:
 
 
 def check_caches(**_: object) -> list[Any]:
-    """Check the caches whose backend is tenure's."""
-    found: list[Any] = []
+    """Check the caches that use tenure's backend."""
+    problems: list[Any] = []
     owners: dict[object, str] = {}
     for alias, backend, params in configured_caches():
         try:
             cache = backend(params.get("LOCATION", ""), params)
         except ImproperlyConfigured as error:
-            found.append(checks.Error(f"The cache {alias!r} is invalid: {error}", id="tenure.E003"))
+            problems.append(checks.Error(f"The cache {alias!r} is invalid: {error}", id="tenure.E003"))
             continue
         if cache._location is not None and not stand_in.is_installed():
-            found += check_location(alias, cache._location)
+            problems += check_location(alias, cache._location)
         if (owner := owners.setdefault((cache._location, cache.database), alias)) != alias:
             message = f"The caches {owner!r} and {alias!r} share database {cache.database}, so clear() empties both."
-            found.append(checks.Warning(message, hint='Give one another "database" in OPTIONS.', id="tenure.W003"))
+            problems.append(checks.Warning(message, hint='Give one another "database" in OPTIONS.', id="tenure.W003"))
         reads_sessions = settings.SESSION_ENGINE in CACHED_SESSIONS and alias == settings.SESSION_CACHE_ALIAS
         if reads_sessions and cache.max_age_s:
             message = (
                 f"The cache {alias!r} has sessions and a max_age, so another machine may miss a login or a logout."
             )
-            found.append(checks.Warning(message, hint="Give sessions a cache of their own.", id="tenure.W004"))
+            problems.append(checks.Warning(message, hint="Give sessions a cache of their own.", id="tenure.W004"))
         if reads_sessions and cache.fails_open:
             message = f"The cache {alias!r} has sessions and fail_open, so a logout during an outage may be undone."
-            found.append(checks.Warning(message, hint="Give sessions a cache of their own.", id="tenure.W007"))
+            problems.append(checks.Warning(message, hint="Give sessions a cache of their own.", id="tenure.W007"))
         if alias == "default" and cache.evictable is None and has_sessions(alias):
             message = "The default cache has the sessions, so none of its entries is evicted at a memory limit."
             hint = (
                 'Give sessions a cache of their own, and add "evictable": True to the OPTIONS of the default cache: '
                 "the store keeps its protection until then. If nothing is to be evicted, set that option to False."
             )
-            found.append(checks.Info(message, hint=hint, id="tenure.I001"))
-    return found
+            problems.append(checks.Info(message, hint=hint, id="tenure.I001"))
+    return problems

@@ -1,4 +1,4 @@
-"""Keeps the passwords of URLs out of Django's error pages and mails."""
+"""Keeps passwords in URLs out of Django's error pages and emails."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ __all__ = ["hide_passwords"]
 
 
 class Url(str):
-    """Error reports show the `repr` of every setting whose name does not sound secret."""
+    """A URL whose `repr` hides the password. Django's error reports only mask settings with secret-looking names."""
 
     __slots__ = ()
 
@@ -39,6 +39,6 @@ def hide_passwords() -> None:
 
 
 def hide_in_request(environ: dict[str, Any] | None = None, **_: object) -> None:
-    """`runserver` copies all variables into `request.META`, which the reports show too."""
+    """Hide the password in `request.META`, which error reports show and `runserver` fills from the environment."""
     if environ is not None and URL_VARIABLE in environ:
         environ[URL_VARIABLE] = hidden(environ[URL_VARIABLE])

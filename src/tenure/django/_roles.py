@@ -1,4 +1,4 @@
-"""Why this process loads Django. Django does not say, so the answer comes from the callers of `django.setup()`."""
+"""Determines why this process is loading Django, by inspecting the callers of `django.setup()`."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ __all__ = ["Role", "role_of_process"]
 
 TEST_RUNNERS = (
     *("_pytest", "django.test.runner", "doctest", "behave.runner", "nose", "nose2", "twisted.trial"),
-    *("unittest.case", "unittest.loader", "unittest.main", "unittest.suite"),  # `unittest.mock` also serves scripts
+    *("unittest.case", "unittest.loader", "unittest.main", "unittest.suite"),  # not `unittest.mock`, which scripts use
 )
 WORKER_COMMANDS = {"db_worker", "qcluster", "rqworker", "run_huey", "rundramatiq", "runworker"}
 
 
 class Role(enum.Enum):
-    """A command, or a process of an unknown role, becomes a server with its first request."""
+    """The kind of process. COMMAND and UNKNOWN change to SERVER on the first request."""
 
     SERVER = enum.auto()
     COMMAND = enum.auto()
@@ -34,7 +34,7 @@ class Role(enum.Enum):
 
 
 def role_of_process() -> Role:
-    """It must be called while Django is set up."""
+    """Detect this process's role. Must be called during `django.setup()`."""
     frames = stack_of(sys._getframe())
     command = command_line(frames)
     if command[:1] == ["test"] or is_called_by(frames, *TEST_RUNNERS):
@@ -52,7 +52,7 @@ def role_of_process() -> Role:
 
 
 def command_line(frames: list[FrameType]) -> list[str]:
-    """The management command that is about to run, with its arguments; empty if there is none."""
+    """Return the management command being run and its arguments, or an empty list."""
     for frame in frames:
         if frame.f_globals.get("__name__") == "django.core.management" and frame.f_code.co_name == "execute":
             return list(frame.f_locals["self"].argv[1:]) or ["help"]

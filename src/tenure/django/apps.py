@@ -1,4 +1,4 @@
-"""The app: it starts the member with a server, keeps schedules out of other processes, and looks after connections."""
+"""The Django app. It starts the member and schedules only in servers, and manages jobs' database connections."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ if TYPE_CHECKING:
 
 __all__ = ["TenureConfig"]
 
-SCHEDULES = "schedules"  # the module of each app that declares them
+SCHEDULES = "schedules"  # the module in which each app declares its schedules
 
 
 class TenureConfig(AppConfig):
-    """Django finds it by itself."""
+    """The app's configuration, which Django discovers automatically."""
 
     name = "tenure.django"
     label = "tenure"
     verbose_name = "tenure"
 
     def __init__(self, app_name: str, app_module: object) -> None:
-        """Models are imported before `ready`, and may use the store."""
+        """Detect the process's role now, since models are imported before `ready` and may use the store."""
         super().__init__(app_name, app_module)
         hide_passwords()
         self._role = role_of_process()
@@ -52,7 +52,7 @@ class TenureConfig(AppConfig):
             participation.wrappers.append(with_fresh_connections)
 
     def ready(self) -> None:
-        """See `AppConfig`."""
+        """Register the system checks. In a server, also open the store and load the schedules."""
         checks.register(_checks.check_store, "tenure")
         checks.register(_checks.check_caches, "tenure")
         checks.register(_checks.check_deployment, "tenure", deploy=True)
@@ -67,7 +67,7 @@ class TenureConfig(AppConfig):
         from tenure._api.services.registry import Services, for_all
 
         if self._role is Role.COMMAND and getattr(sender, "__module__", None) == "django.test.client":
-            return  # a command that renders pages for itself will not stay
+            return  # a command that renders pages with the test client is not a server
         if request_started.disconnect(self._become_server):
             participation.holds.discard(self.name)
             store_of(None)
@@ -76,7 +76,7 @@ class TenureConfig(AppConfig):
 
 
 def with_fresh_connections(call: Callable[[Run], Any], run: Run) -> Any:
-    """Django closes old connections only around requests. A job's thread may end, so all of its own are closed."""
+    """Run a job, then close its thread's database connections. Django itself only cleans up around requests."""
     close_old_connections()
     try:
         result = call(run)
@@ -86,7 +86,7 @@ def with_fresh_connections(call: Callable[[Run], Any], run: Run) -> Any:
 
 
 async def awaited_with_fresh_connections(awaitable: Awaitable[object]) -> None:
-    """The queries of a coroutine run in asgiref's thread, which outlives the job."""
+    """Await a job, closing stale connections before and after in asgiref's long-lived thread, where queries run."""
     await sync_to_async(close_old_connections)()
     try:
         await awaitable

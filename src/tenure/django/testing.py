@@ -13,7 +13,7 @@ __all__ = ["Runner"]
 
 
 class Fresh(unittest.TestResult):
-    """A result hears of each test before its `setUp`, whatever its class."""
+    """Resets the sandbox around each test. Result hooks run before `setUp`, for every kind of test class."""
 
     def startTest(self, test: unittest.TestCase) -> None:  # noqa: N802
         begin_test()
@@ -39,13 +39,13 @@ class ParallelSuite(ParallelTestSuite):
 class Runner(DiscoverRunner):
     """Django's test runner, with a fresh sandbox for each test. Set `TEST_RUNNER` to its path.
 
-    It also works with `--parallel`: each worker has a sandbox of its own.
+    With `--parallel`, each worker gets its own sandbox.
     """
 
     parallel_test_suite = ParallelSuite
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        isolate()  # the app has done that, unless a script runs the tests
+        isolate()  # the app has already done this, unless a script is running the tests
         super().__init__(*args, **kwargs)
 
     def get_resultclass(self) -> type:

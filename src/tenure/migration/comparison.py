@@ -1,10 +1,10 @@
-"""`Comparison`: compares a following target with its source, so that the switch has only the latest writes left.
+"""`Comparison`: compares target and source while following, so that the switch only has to check the latest writes.
 
 A sweep examines every key once. A key that changes afterwards, on either side, is examined again. So every key is in
-one of three states: equal and unchanged since, waiting to be examined, or a suspect. While clients write, a suspect
-may only be ahead in the source. The verdict on suspects falls at the switch, when the source is quiet.
+one of three states: equal and unchanged since, waiting to be examined, or a suspect. While clients write, a suspect may
+differ only because the target lags. Suspects are resolved at the switch, when the source is idle.
 
-If it is not known which keys have changed, all results are void, and a new sweep is needed.
+If it is unknown which keys changed, all results are discarded and a new sweep is needed.
 """
 
 from __future__ import annotations
@@ -38,12 +38,12 @@ if TYPE_CHECKING:
     from tenure.migration.server import Server
     from tenure.migration.values import Entry
 
-REST_S = 1.0  # a key is examined once it has rested this long; one that keeps changing waits for the switch
-SWEEP_AGAIN_S = 60.0  # or a source that keeps voiding the results would be read without a pause
+REST_S = 1.0  # a key is examined after this long without a change; one that keeps changing waits for the switch
+SWEEP_AGAIN_S = 60.0  # keeps a source that often invalidates the results from being swept nonstop
 
 
 class Comparison:
-    """The comparison during one replication link. After a broken link, the source may be another process.
+    """Compares keys during one replication connection. After a reconnect, the source may be a different process.
 
     Attributes:
         suspects: the keys that differed, or could not be copied, when they were last examined.
@@ -52,7 +52,7 @@ class Comparison:
     def __init__(
         self, source: Server, copier: Copier, replay: Replay, ttls: EarlyTtls, progress: Progress, *, check: bool
     ) -> None:
-        """Without `check`, keys are compared only if the replay is not exact. Their TTLs are adjusted in any case."""
+        """Without `check`, keys are compared only if the replay is not exact. TTLs are always adjusted."""
         self.suspects: set[Address] = set()
         self._source = source
         self._target = copier.target
@@ -63,37 +63,37 @@ class Comparison:
         self._check = check
         self._written = WrittenKeys(self._target, source)
         self._has_database = functools.cache(lambda server, database: server.has_database(database))
-        self._watch: TargetWatch | None = None  # None: the results are void
+        self._watch: TargetWatch | None = None  # None while there are no valid results
         self._sweep: Iterator[None] | None = None
         self._sweep_at = 0.0
-        self._changed: collections.OrderedDict[bytes, float] = collections.OrderedDict()  # when; the oldest first
-        self._large: set[bytes] = set()  # reading these blocks the source, so a change of them waits for the switch
+        self._changed: collections.OrderedDict[bytes, float] = collections.OrderedDict()  # key -> time, oldest first
+        self._large: set[bytes] = set()  # reading these blocks the source, so recheck them only at the switch
         self._postponed: set[bytes] = set()
 
     def close(self) -> None:
-        """Give up the results."""
+        """Discard the results."""
         if self._watch is not None:
             self._watch.close()
         self._watch = self._sweep = None
 
     @property
     def is_sweeping(self) -> bool:
-        """Whether a sweep is under way, or due."""
+        """Whether a sweep is in progress or due."""
         return self._sweep is not None or (self._watch is None and time.monotonic() >= self._sweep_at)
 
     @property
     def has_work(self) -> bool:
-        """Whether to call `advance`. Rested keys wait a little longer, so that they make batches."""
+        """Whether `advance` has work. Changed keys wait a little longer than `REST_S`, so that batches can form."""
         oldest = next(iter(self._changed.values()), math.inf)
         return self.is_sweeping or (self._watch is not None and oldest + 1.5 * REST_S <= time.monotonic())
 
     # ---------------------------------------------------------------------------------------------------------- changes
 
     def note(self, commands: Iterable[Command]) -> None:
-        """Take note of commands that were replayed, and of all else that has changed. Call it often."""
+        """Record the keys changed by replayed commands or by anything else. Must be called often."""
         for command in commands:
             if command[0].upper() == b"SWAPDB":
-                self._replay.exact = False  # released TTLs have moved, and may end before they are held again
+                self._replay.exact = False  # released TTLs moved, and may expire before they are held again
             if (names := self._written.of(command)) is None:
                 self._void(f"a {command[0].decode(errors='replace')} command may have changed any key")
             else:
@@ -111,7 +111,7 @@ class Comparison:
         return names or []
 
     def _wait_for_member(self) -> None:
-        """A member reports a change when it applies it, which may be after its reply. A read waits for that."""
+        """Use a read to wait until the member has applied and reported our writes, which can lag its replies."""
         self._target.call(b"EXISTS", CHECKPOINT)
 
     def _touch(self, names: Iterable[bytes]) -> None:
@@ -151,7 +151,7 @@ class Comparison:
             self._examine_everywhere(names)
 
     def finish(self) -> None:
-        """Examine all that is left. Unless clients write meanwhile, only suspects differ afterwards."""
+        """Examine all remaining keys. Afterwards only suspects differ, unless clients are still writing."""
         self._wait_for_member()
         self.note(())
         if self._watch is None and self._sweep_at < math.inf:
@@ -175,7 +175,7 @@ class Comparison:
         if self._source.info(b"replication").get("slave_read_only") == "0":
             self._wait_for_switch(f"{self._source.name} is a writable replica, which does not pass on its own writes")
             return
-        self._wait_for_member()  # or the end of the first copy would count as changes
+        self._wait_for_member()  # otherwise the last writes of the initial copy would count as changes
         try:
             self._watch = retrying(lambda: TargetWatch(self._target.url))
         except Interrupted:
@@ -190,7 +190,7 @@ class Comparison:
         self._progress.note(f"{reason}, so all keys are compared at the switch")
 
     def _examine_all(self) -> Iterator[None]:
-        """A sweep; it yields after each batch. SCAN misses only keys that change meanwhile."""
+        """Sweep all keys, yielding after each batch. SCAN only misses keys that change during the sweep."""
         for database, keys in self._target.keys(self._progress, "comparing" if self._check else "starting the TTLs"):
             self._examine(database, keys)
             yield
@@ -218,11 +218,11 @@ class Comparison:
                 self._touch([name for name in self._changed_in_target() if name not in adjusted])
         if not self._compares:
             return
-        pairs = zip(keys, *(self._read(one, database, keys) for one in (self._source, self._target)), strict=True)
-        for key, expected, found in pairs:
+        pairs = zip(keys, *(self._read(server, database, keys) for server in (self._source, self._target)), strict=True)
+        for key, expected, actual in pairs:
             if expected is not None and size_bytes(expected.value) > PART_BYTES:
                 self._large.add(key)
-            if self._is_equal(expected, found):
+            if self._is_equal(expected, actual):
                 self.suspects.discard((database, key))
             else:
                 self.suspects.add((database, key))

@@ -1,7 +1,7 @@
-"""A pipelined connection to a Redis, a Valkey or a member of tenure.
+"""A pipelined connection to a Redis, Valkey or tenure server.
 
-redis-py interprets the URL, sets up TLS and authenticates. After that the socket is used directly, because a replica
-must count the bytes that it receives, and because error replies are needed word for word.
+redis-py parses the URL, sets up TLS and authenticates. After that the socket is used directly, because a replica must
+count the bytes it receives, and because error replies are needed verbatim.
 """
 
 from __future__ import annotations
@@ -33,38 +33,38 @@ TRANSIENT = ("UNKNOWN ", "TRYAGAIN ", "CLUSTERDOWN ", "LOADING ", "BUSY ", "MAST
 
 
 class Interrupted(MigrationError):
-    """The connection broke, or the server is unavailable for now. Commands that were sent may have taken effect."""
+    """The connection broke, or the server is temporarily unavailable. Sent commands may have taken effect."""
 
 
 class ErrorReply(str):
-    """An error that a server answered."""
+    """An error reply from a server."""
 
     __slots__ = ()
 
 
 def display_name(url: str) -> str:
-    """A URL without the parts that may hold a password."""
+    """Return `url` without the parts that may contain a password."""
     return re.sub(r"//.*@", "//", re.sub(r"\?\w+=.*", "", url))
 
 
 def retrying(attempt: Callable[[], T]) -> T:
-    """Repeat an idempotent step through elections and restarts."""
-    give_up = None
+    """Retry an idempotent step for long enough to outlast an election or restart."""
+    deadline = None
     while True:
         try:
             return attempt()
         except Interrupted:
-            give_up = give_up or time.monotonic() + RETRY_S
-            if time.monotonic() > give_up:
+            deadline = deadline or time.monotonic() + RETRY_S
+            if time.monotonic() > deadline:
                 raise
             time.sleep(PAUSE_S)
 
 
 class Connection:
-    """One socket. It closes itself when it raises `Interrupted`."""
+    """A single connection, which closes itself when it raises `Interrupted`."""
 
     def __init__(self, url: str, database: int = 0, node: str | None = None) -> None:
-        """Connect to `url`, or with its credentials to `node`, another "host:port" of the same Redis Cluster."""
+        """Connect to `url`, or use its credentials for `node`, another "host:port" in the same Redis Cluster."""
         self.name = node or display_name(url)
         try:
             pool = redis.ConnectionPool.from_url(
@@ -98,7 +98,7 @@ class Connection:
 
     @contextlib.contextmanager
     def guarded(self) -> Iterator[None]:
-        """Turn a failure of the socket or of the protocol into `Interrupted`."""
+        """Convert socket and protocol errors to `Interrupted`."""
         try:
             yield
         except (OSError, ValueError) as error:
@@ -106,13 +106,13 @@ class Connection:
             raise Interrupted(f"{self.name}: {error}") from error
 
     def run(self, commands: Sequence[Command]) -> list[Any]:
-        """Send the commands at once and return their replies, errors included."""
+        """Pipeline the commands and return their replies, including errors."""
         with self.guarded():
             self.socket.sendall(b"".join(map(encode_command, commands)))
             return [self._reply() for _ in commands]
 
     def receive(self) -> Any:
-        """The next message for a subscriber."""
+        """Return the next Pub/Sub message."""
         with self.guarded():
             return self._reply()
 

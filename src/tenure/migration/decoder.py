@@ -1,7 +1,7 @@
-"""Decodes values in RDB, the format of dump files, of a replica's first copy, and of the DUMP command.
+"""Decodes RDB, the format used by dump files, a replica's initial sync, and the DUMP command.
 
-A version number is never a reason to refuse: new versions add types and leave the old ones alone. Redis and Valkey
-agree on the types up to 21 and number later ones independently. Invalid input raises `ValueError`.
+Any version number is accepted, since new versions only add types. Redis and Valkey agree on the types up to 21 and
+number later ones independently. Invalid input raises `ValueError`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ ZIPLIST_INTEGER_BYTES = {0xFE: 1, 0xC0: 2, 0xF0: 3, 0xD0: 4, 0xE0: 8}
 
 
 class Decoder:
-    """Reads the building blocks of RDB from a stream of bytes. Its dates are `skew_ms` ahead of this machine's."""
+    """Reads RDB primitives from a byte stream whose timestamps are `skew_ms` ahead of the local clock."""
 
     def __init__(self, read: Callable[[int], bytes], version: int = 0, skew_ms: int = 0) -> None:
         self._read = read
@@ -37,20 +37,20 @@ class Decoder:
         self.skew_ms = skew_ms
 
     def take(self, size: int) -> bytes:
-        """Exactly `size` bytes."""
+        """Read exactly `size` bytes."""
         if size > CHUNK_BYTES:  # a damaged length must not allocate more than the input has
-            return b"".join(self.take(min(CHUNK_BYTES, size - at)) for at in range(0, size, CHUNK_BYTES))
+            return b"".join(self.take(min(CHUNK_BYTES, size - offset)) for offset in range(0, size, CHUNK_BYTES))
         data = self._read(size)
         if len(data) < size:
             raise ValueError("the data ends too early")
         return data
 
     def integer(self, size: int) -> int:
-        """A signed little-endian integer."""
+        """Read a signed little-endian integer."""
         return int.from_bytes(self.take(size), "little", signed=True)
 
     def length(self) -> int:
-        """An unsigned integer of variable size."""
+        """Read a variable-length unsigned integer."""
         return self._length(self.take(1)[0])
 
     def _length(self, first: int) -> int:
@@ -63,11 +63,11 @@ class Decoder:
         return int.from_bytes(self.take(4 if first == 0x80 else 8), "big")
 
     def lengths(self, count: int) -> list[int]:
-        """Several lengths in a row."""
+        """Read `count` lengths."""
         return [self.length() for _ in range(count)]
 
     def string(self) -> bytes:
-        """A string, which may be stored as an integer or compressed."""
+        """Read a string, which may be integer-encoded or compressed."""
         first = self.take(1)[0]
         if first == 0xC3:
             compressed, size = self.lengths(2)
@@ -77,19 +77,19 @@ class Decoder:
         return self.take(self._length(first))
 
     def strings(self, width: int = 1) -> list[bytes]:
-        """A count, and `width` strings for each."""
+        """Read a count, then that many groups of `width` strings."""
         return [self.string() for _ in range(width * self.length())]
 
     def stream_id(self) -> StreamId:
-        """The id of a stream entry."""
+        """Read a stream entry id."""
         return self.length(), self.length()
 
     def raw_ids(self) -> list[bytes]:
-        """A count, and so many ids of stream entries in their fixed-size form."""
+        """Read a count, then that many fixed-size stream entry ids."""
         return [self.take(RAW_ID.size) for _ in range(self.length())]
 
     def reader_of(self, type: int) -> Callable[[Decoder], Value]:
-        """The function that reads a value of this type."""
+        """Return the reader for this value type."""
         is_valkeys = self.version >= FIRST_VALKEY_VERSION and type > LAST_SHARED_TYPE
         reader = (VALKEY_READERS if is_valkeys else READERS).get(type)
         if reader is None:
@@ -98,7 +98,7 @@ class Decoder:
 
 
 def decode_payload(payload: bytes, skew_ms: int) -> Value:
-    """The value in a reply to DUMP, from a server whose clock is `skew_ms` ahead of this machine's."""
+    """Decode a DUMP reply from a server whose clock is `skew_ms` ahead of the local one."""
     decoder = Decoder(io.BytesIO(payload).read, int.from_bytes(payload[-10:-8], "little"), skew_ms)
     try:
         return decoder.reader_of(decoder.take(1)[0])(decoder)
@@ -110,7 +110,7 @@ def decode_payload(payload: bytes, skew_ms: int) -> Value:
 
 
 def paired(kind: Kind, elements: list[bytes]) -> Collection:
-    """A hash or a sorted set whose elements have been checked."""
+    """Validate `elements`, and return a hash or sorted set."""
     if len(elements) % 2:
         raise ValueError(f"a {kind} has an odd number of elements")
     if kind == "zset" and any(math.isnan(float(score)) for score in elements[1::2]):
@@ -119,7 +119,7 @@ def paired(kind: Kind, elements: list[bytes]) -> Collection:
 
 
 def ziplist(data: bytes) -> list[bytes]:
-    """The elements of a ziplist, the compact encoding before Redis 7."""
+    """Decode a ziplist, the compact encoding used before Redis 7."""
     decoder = Decoder(io.BytesIO(data).read)
     decoder.take(10)
     elements = []
@@ -140,7 +140,7 @@ def ziplist(data: bytes) -> list[bytes]:
 
 
 def read_zipmap(decoder: Decoder) -> Collection:
-    """A small hash before Redis 2.6. A value may be followed by unused bytes."""
+    """Read a small hash from before Redis 2.6. Values may be followed by padding."""
     inner = Decoder(io.BytesIO(decoder.string()).read)
     inner.take(1)  # skip the field count: it is only valid below 254, so the loop looks for the end marker
 
@@ -159,7 +159,7 @@ def read_zipmap(decoder: Decoder) -> Collection:
 
 
 def read_intset(decoder: Decoder) -> Collection:
-    """A set of integers of equal width."""
+    """Read a set of fixed-width integers."""
     inner = Decoder(io.BytesIO(decoder.string()).read)
     width, count = inner.integer(4), inner.integer(4)
     if width not in (2, 4, 8):
@@ -168,7 +168,7 @@ def read_intset(decoder: Decoder) -> Collection:
 
 
 def read_quicklist(decoder: Decoder) -> Collection:
-    """A list whose nodes are single large elements or listpacks."""
+    """Read a list whose nodes are single large elements or listpacks."""
     elements = []
     for _ in range(decoder.length()):
         is_plain = decoder.length() == 1
@@ -177,7 +177,7 @@ def read_quicklist(decoder: Decoder) -> Collection:
 
 
 def read_sorted_set(decoder: Decoder, *, binary: bool) -> Collection:
-    """A sorted set whose scores are doubles or, before Redis 4, text."""
+    """Read a sorted set. Scores are doubles or, before Redis 4, text."""
     elements = []
     for _ in range(decoder.length()):
         elements.append(decoder.string())
@@ -190,7 +190,7 @@ def read_sorted_set(decoder: Decoder, *, binary: bool) -> Collection:
 
 
 def expiring_hash(decoder: Decoder, fields: Iterable[tuple[bytes, bytes, int]]) -> Collection:
-    """A hash of the fields that have not expired. An expiry of 0 or less means that a field has none."""
+    """Build a hash from the unexpired fields. An expiry of 0 or less means no TTL."""
     value, now = Collection("hash", []), now_ms() + decoder.skew_ms
     for field, content, expires_ms in fields:
         if not 0 < expires_ms <= now:
@@ -201,14 +201,14 @@ def expiring_hash(decoder: Decoder, fields: Iterable[tuple[bytes, bytes, int]]) 
 
 
 def read_expiring_hash(decoder: Decoder, *, prerelease: bool = False) -> Collection:
-    """Redis's large hash with field TTLs. Except in 7.4's candidates, they count from just before the earliest one."""
+    """Read a large hash with field TTLs. Expiries are relative to the earliest, except in Redis 7.4 prereleases."""
     base_ms = 0 if prerelease else decoder.integer(8) - 1
     fields = [(decoder.length(), decoder.string(), decoder.string()) for _ in range(decoder.length())]
     return expiring_hash(decoder, ((field, content, ttl and base_ms + ttl) for ttl, field, content in fields))
 
 
 def read_expiring_listpack(decoder: Decoder, *, prerelease: bool = False) -> Collection:
-    """Redis's small hash with field TTLs."""
+    """Read a small Redis hash with field TTLs."""
     decoder.take(0 if prerelease else 8)  # the earliest expiry
     elements = elements_of(decoder.string())
     return expiring_hash(decoder, zip(elements[::3], elements[1::3], map(int, elements[2::3]), strict=True))
@@ -218,7 +218,7 @@ def read_expiring_listpack(decoder: Decoder, *, prerelease: bool = False) -> Col
 
 
 def read_stream(decoder: Decoder, layout: int) -> Stream:
-    """A stream in one of the five layouts, those of Redis 5, 7.0, 7.2, 8.6 and 8.8."""
+    """Read a stream. Layouts 1 to 5 are those of Redis 5, 7.0, 7.2, 8.6 and 8.8."""
     nodes = [(decoder.string(), decoder.string()) for _ in range(decoder.length())]
     if any(len(base) != RAW_ID.size or len(elements_of(listpack)) < 4 for base, listpack in nodes):
         raise ValueError("a stream is damaged")
@@ -229,7 +229,7 @@ def read_stream(decoder: Decoder, layout: int) -> Stream:
         _first_id, stream.max_deleted_id = decoder.stream_id(), decoder.stream_id()
         stream.entries_added = decoder.length()
     stream.groups = {decoder.string(): read_group(decoder, layout) for _ in range(decoder.length())}
-    if layout >= 4:  # what XADD IDMP remembers of recent producers, between two settings and two counters
+    if layout >= 4:  # skip the XADD IDMP state: two settings, the recent producers, and two counters
         decoder.lengths(2)
         for _ in range(decoder.length()):
             decoder.string()
@@ -241,7 +241,7 @@ def read_stream(decoder: Decoder, layout: int) -> Stream:
 
 
 def read_group(decoder: Decoder, layout: int) -> ConsumerGroup:
-    """A consumer group, after its name."""
+    """Read a consumer group whose name has already been read."""
     last_id = decoder.stream_id()
     entries_read = decoder.length() if layout >= 2 else UNKNOWN_COUNT
     pending = {decoder.take(RAW_ID.size): (decoder.integer(8), decoder.length()) for _ in range(decoder.length())}
@@ -249,7 +249,7 @@ def read_group(decoder: Decoder, layout: int) -> ConsumerGroup:
     for _ in range(decoder.length()):
         name, seen_ms = decoder.string(), decoder.integer(8)
         if layout >= 3:
-            decoder.take(8)  # when it last received an entry
+            decoder.take(8)  # when the consumer last received an entry
         consumers[name] = Consumer(seen_ms, decoder.raw_ids())
     if layout >= 5 and (released := decoder.raw_ids()):
         # Entries that XNACK released have no owner. XPENDING lists them under the empty name, so they move there.
@@ -261,7 +261,7 @@ def read_group(decoder: Decoder, layout: int) -> ConsumerGroup:
 
 
 def skip_module_data(decoder: Decoder) -> Unsupported:
-    """Skip what a module has saved: its id, then tagged numbers and strings."""
+    """Skip a module's data: its id, then tagged numbers and strings."""
     id = decoder.length()
     while tag := decoder.length():
         if tag in (1, 2):
@@ -277,12 +277,12 @@ def skip_module_data(decoder: Decoder) -> Unsupported:
 
 
 def refuse_untagged_module_data(_decoder: Decoder) -> Unsupported:
-    """Only the module itself knows where such a value ends, so the rest of a file cannot be read."""
+    """Raise `ValueError`. Only the module knows where such a value ends, so the rest of the file is unreadable."""
     raise ValueError("it is a module's value from a release candidate of Redis 4.0: delete the key, and save again")
 
 
 def skip_array(decoder: Decoder) -> Unsupported:
-    """Skip an array of Redis 8.8."""
+    """Skip a Redis 8.8 array."""
     count, has_insert_index = decoder.lengths(2)
     decoder.lengths(has_insert_index)
     for _ in range(count):

@@ -1,7 +1,8 @@
-"""`EarlyTtls`: starts the TTLs of a following target before the switch, except for those that end soon.
+"""`EarlyTtls`: starts the target's TTLs before the switch, except for keys that expire soon.
 
-Starting them all at the switch would stop the writers for a time that grows with the number of keys. A held TTL matters
-only around its true date, when a renewal may be on its way. So a distant TTL is released, and held again in time.
+Starting them all at the switch would block writers for a time proportional to the number of keys. Holding a TTL only
+matters near its real expiry, when a renewal may be in flight. So a distant TTL is released, and held again as its
+expiry approaches.
 """
 
 from __future__ import annotations
@@ -21,21 +22,21 @@ if TYPE_CHECKING:
     from tenure.migration.server import Server
 
 MARGIN_MS = 120_000  # longer than an import waits for a server
-PERIOD_MS = 10_000  # the keys of one period are held together
+PERIOD_MS = 10_000  # keys due in the same period are held in one batch
 
 
 class EarlyTtls:
-    """Knows which of the keys that it was shown are held, and when each of the others must be."""
+    """Tracks which TTLs are held, and when each released TTL must be held again."""
 
     def __init__(self, target: Server) -> None:
         self._target = target
         self._held: set[Address] = set()
-        self._due: dict[int, set[Address]] = {}  # the released keys, by the period at whose start they are held
+        self._due: dict[int, set[Address]] = {}  # period -> released keys to hold when it starts
         self._period_of: dict[Address, int] = {}
         self._periods: list[int] = []  # a heap of the keys of `_due`
 
     def adjust(self, database: int, keys: list[bytes]) -> list[bytes]:
-        """Hold the TTLs that end soon, and release the others. Returns the keys that this has changed."""
+        """Hold the TTLs that expire soon, and release the rest. Returns the changed keys."""
         stored = self._target.require(database, [(b"PEXPIRETIME", key) for key in keys])
         current, changes = now_ms() // PERIOD_MS, {}
         for key, old in zip(keys, stored, strict=True):
@@ -55,26 +56,26 @@ class EarlyTtls:
         return list(changes)
 
     def hold_due(self) -> list[bytes]:
-        """Hold the TTLs that have come near. Returns the keys for which that may have been too late."""
+        """Hold the TTLs that are now close to expiry. Returns the keys that may have expired first."""
         late: list[bytes] = []
         while self._periods and (period := self._periods[0]) <= now_ms() // PERIOD_MS:
             addresses = list(self._due[period])
             try:
                 for database, keys in by_database(addresses):
                     self.adjust(database, keys)
-            except BaseException:  # the next call must judge all of them
+            except BaseException:  # the next call must recheck all these keys
                 for address in addresses:
                     self._forget(address)
                     self._schedule(address, period)
                 raise
             if now_ms() + TTL_TOLERANCE_MS >= period * PERIOD_MS + MARGIN_MS:
                 late += (key for _, key in addresses)
-            if not self._due[period]:  # it is not empty if the clock was set back
+            if not self._due[period]:  # can be non-empty if the clock was set back
                 del self._due[heapq.heappop(self._periods)]
         return late
 
     def release_rest(self, others: Iterable[Address]) -> None:
-        """Release the TTLs that end soon, and those of `others`."""
+        """Release all held TTLs, including those of the keys in `others`."""
         for database, keys in by_database(self._held.union(others)):
             if self._target.has_database(database):
                 self._target.release_ttls_of(database, keys)

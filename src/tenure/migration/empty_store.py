@@ -1,4 +1,4 @@
-"""Founds an empty store whose versions continue those of another, so that fencing tokens keep rising."""
+"""Creates an empty store whose versions continue from another store's, so that fencing tokens keep increasing."""
 
 from __future__ import annotations
 
@@ -21,24 +21,24 @@ if TYPE_CHECKING:
 __all__ = ["found_empty"]
 
 INDEX = TERM = 1
-LEVEL_BYTES = 1 << 10  # the largest value: the store has only the record of its level
+LEVEL_BYTES = 1 << 10  # value size limit; the store only holds its level record
 
 
 def found_empty(
     directory: Path, *, cluster: str, share: Share | None, member_id: int, voters: Iterable[int], after: int
 ) -> None:
-    """Make the data directory of one member. All `voters` need the same `after`, the old store's highest version.
+    """Create one member's data directory. `after` is the old store's highest version.
 
-    They also need the same release.
+    All `voters` must use the same `after` and the same release.
     """
     roster = Roster(cluster_uuid(cluster), tuple(sorted(voters)), base_index=INDEX, share=share)
     driver = Driver(KeyValueMachine(), LEVEL_BYTES)
     driver.jump(after + 1)
-    # Leaders take only a store of version 0 for a new one. Without a level, this one would wait out a trial.
+    # Leaders only treat a store at version 0 as new. Record the level, or this store would sit through a trial period.
     driver.begin(KINDS)
     driver.record_level(KINDS)
     driver.apply(driver.take_entry())
-    # The origin decides the cluster's identity, so founders whose releases write different states refuse each other.
+    # The origin sets the cluster's identity, so members whose releases write different states reject each other.
     with founding(directory, roster, member_id, f"empty after {after} at level {KINDS}", [(INDEX, TERM)]) as built:
         snapshots = SnapshotFolder(built, roster.cluster_id.bytes)
         snapshots.write(0, Snapshot(INDEX, TERM, roster.base_voters), driver.dump(INDEX))

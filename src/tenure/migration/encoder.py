@@ -1,6 +1,6 @@
-"""Encodes values in version 10 of RDB, which tenure, Redis since 7.0 and every Valkey read.
+"""Encodes values in RDB version 10, which tenure, Redis 7.0+ and Valkey can read.
 
-Only a hash with field TTLs needs a later type, which tenure and Redis since 7.4 read.
+Only hashes with field TTLs use a newer type, which requires tenure or Redis 7.4+.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ MILLISECONDS = struct.Struct("<q")
 
 
 def length(number: int) -> bytes:
-    """An unsigned integer of variable size."""
+    """Encode a variable-length unsigned integer."""
     if number < 1 << 6:
         return number.to_bytes(1)
     if number < 1 << 14:
@@ -24,12 +24,12 @@ def length(number: int) -> bytes:
 
 
 def string(data: bytes) -> bytes:
-    """A string, uncompressed."""
+    """Encode a string without compression."""
     return length(len(data)) + data
 
 
 def encode(value: bytes | Collection | Stream) -> tuple[bytes, bytes]:
-    """The type of a value and its body. In a file, the key stands between them."""
+    """Return a value's type byte and body. In a file, the key goes between them."""
     if isinstance(value, bytes):
         return STRING, string(value)
     if isinstance(value, Stream):
@@ -46,20 +46,23 @@ def encode(value: bytes | Collection | Stream) -> tuple[bytes, bytes]:
 
 
 def counted(parts: list[bytes]) -> bytes:
-    """The number of parts, followed by the parts."""
+    """Join the parts, prefixed by their count."""
     return length(len(parts)) + b"".join(parts)
 
 
 def encode_expiring_hash(value: Collection) -> bytes:
-    """The earliest expiry, and before each field its own, counted from just before that; 0 without a TTL."""
+    """Encode a hash with field TTLs. Each expiry is stored as its offset from the earliest plus 1, or 0 for none."""
     dates = value.field_expiries
     base_ms = min(dates.values()) - 1
-    parts = [length(dates.get(field, base_ms) - base_ms) + string(field) + string(one) for field, one in value.pairs()]
+    parts = [
+        length(dates.get(field, base_ms) - base_ms) + string(field) + string(content)
+        for field, content in value.pairs()
+    ]
     return MILLISECONDS.pack(base_ms + 1) + counted(parts)
 
 
 def encode_stream(stream: Stream) -> bytes:
-    """A stream in the layout of Redis 7.0."""
+    """Encode a stream in the Redis 7.0 layout."""
     numbers = (stream.length, *stream.last_id, *stream.first_id, *stream.max_deleted_id, stream.entries_added)
     nodes = [string(base) + string(listpack) for base, listpack in stream.nodes]
     groups = [string(name) + encode_group(group) for name, group in stream.groups.items()]
@@ -67,9 +70,10 @@ def encode_stream(stream: Stream) -> bytes:
 
 
 def encode_group(group: ConsumerGroup) -> bytes:
-    """A consumer group, without its name."""
+    """Encode a consumer group, without its name."""
     pending = [id + MILLISECONDS.pack(ms) + length(count) for id, (ms, count) in sorted(group.pending.items())]
     consumers = [
-        string(name) + MILLISECONDS.pack(one.seen_ms) + counted(one.pending) for name, one in group.consumers.items()
+        string(name) + MILLISECONDS.pack(consumer.seen_ms) + counted(consumer.pending)
+        for name, consumer in group.consumers.items()
     ]
     return b"".join(map(length, (*group.last_id, group.entries_read))) + counted(pending) + counted(consumers)

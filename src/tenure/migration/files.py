@@ -1,4 +1,4 @@
-"""Output files that appear complete and durable, or not at all."""
+"""Writes output files atomically and durably."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @contextlib.contextmanager
 def new_file(path: Path, *, replace: bool) -> Iterator[IO[bytes]]:
-    """A temporary file that becomes `path` if the block succeeds. Only its owner may read it."""
+    """Yield a temporary file that becomes `path` if the block succeeds. Only its owner can read it."""
     if path.exists() and not path.is_file():
         raise MigrationError(f"{path} is not a regular file: choose another name")
     if path.exists() and not replace:

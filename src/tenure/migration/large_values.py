@@ -1,6 +1,6 @@
 """Writes a collection that is too large for one command, or whose field TTLs the target cannot restore.
 
-It is built in parts under a temporary name and then renamed, so clients never see half of it.
+The value is built in parts under a temporary key and then renamed, so clients never see a partial value.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ BUSY_KEY = ErrorReply("BUSYKEY Target key name already exists.")
 
 
 def command_bytes(command: Command) -> int:
-    """The size of all arguments."""
+    """Return the total size of the arguments."""
     return sum(map(len, command))
 
 
 def oversized(target: Server, commands: Iterable[Command]) -> ErrorReply | None:
-    """An error if the target would close the connection because of one of these commands."""
+    """Return an error if an argument is so large that the target would disconnect, else None."""
     size, limit = max(max(map(len, command)) for command in commands), target.max_argument_bytes
     return ErrorReply(f"a value of {size} bytes exceeds the target's limit of {limit}") if size > limit else None
 
@@ -43,7 +43,7 @@ def oversized(target: Server, commands: Iterable[Command]) -> ErrorReply | None:
 def write_in_parts(
     target: Server, database: int, key: bytes, value: Collection | Stream, expires_ms: int, *, replace: bool
 ) -> ErrorReply | None:
-    """Do what RESTORE does; returns its error. After an interruption, the whole call may be repeated."""
+    """Emulate RESTORE, and return its error or None. Safe to retry after an interruption."""
     temporary = in_same_slot(key) + b":tenure:partial"
     _, exists = target.run_once(database, [(b"DEL", temporary), (b"EXISTS", key)])
     if exists == 1 and not replace:
@@ -63,23 +63,23 @@ def write_in_parts(
 
 
 def in_same_slot(key: bytes) -> bytes:
-    """A name that contains `key`, and stays in its slot of a Redis Cluster whatever is appended."""
+    """Return a name containing `key` that stays in its Redis Cluster slot, whatever is appended."""
     if HASH_TAG.match(key):
         return key
     if key and b"}" not in key:
         return b"{%b}" % key
-    slot = binascii.crc_hqx(key, 0) % SLOTS  # this key cannot be a tag, but some number has the same slot
+    slot = binascii.crc_hqx(key, 0) % SLOTS  # not usable as a hash tag, so find a number with the same slot
     tag = next(number for number in itertools.count() if binascii.crc_hqx(b"%d" % number, 0) % SLOTS == slot)
     return b"{%d}%b" % (tag, key)
 
 
 def first_error(replies: Iterable[object]) -> ErrorReply | None:
-    """The first reply that is an error."""
+    """Return the first error reply, or None."""
     return next((reply for reply in replies if isinstance(reply, ErrorReply)), None)
 
 
 def collection_commands(key: bytes, value: Collection) -> Iterator[Command]:
-    """The commands that build a list, set, hash or sorted set."""
+    """Yield the commands that build a list, set, hash or sorted set."""
     elements: Iterable[Command]
     if value.kind == "zset":
         elements = ((score, member) for member, score in value.pairs())
@@ -92,7 +92,7 @@ def collection_commands(key: bytes, value: Collection) -> Iterator[Command]:
 
 
 def stream_commands(key: bytes, stream: Stream) -> Iterator[Command]:
-    """The commands that build a stream. Groups come by RESTORE: no other command makes a deleted entry pending."""
+    """Yield the commands that build a stream. Groups use RESTORE, the only way to make a deleted entry pending."""
     empty = dataclasses.replace(stream, nodes=[], length=0, last_id=(0, 0), first_id=(0, 0), max_deleted_id=(0, 0))
     yield b"RESTORE", key, b"0", sealed(b"".join(encode(empty)))
     for id, fields in stream.entries():

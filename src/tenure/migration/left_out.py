@@ -1,8 +1,8 @@
-"""`LeftOut`: the keys that a copy skips, on request or because a store with several groups takes part.
+"""`LeftOut`: the keys that a copy skips, on request or because the source or target has several groups.
 
-Such a store has only database 0 for Redis clients. The records of limits and schedules lie in the group that their
-limit or schedule belongs to, which their own keys do not tell. Those records and the results of `cached` are only
-listed. Any other key that stays behind counts as not copied, unless the operator has skipped its database.
+Such a store offers Redis clients only database 0. Rate limit and schedule records live in the group of their limit or
+schedule, which cannot be derived from their keys. Those records and `cached` results are merely listed. Any other
+omitted key is reported as not copied, unless the operator skipped its database.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ MISPLACED = (
 
 @dataclasses.dataclass(slots=True)
 class LeftOut:
-    """What one copy has skipped so far.
+    """Tracks what a copy has skipped.
 
     Attributes:
-        report: gets the users' keys among them.
+        report: where omitted user keys are reported.
         skipped: the databases that the operator does not want.
         has_groups: whether the source or the target has several groups.
-        databases: the databases that were left out, with their numbers of keys; 0: unknown.
+        databases: the key count of each omitted database, or 0 if unknown.
         records: the keys of tenure's own records in database 0.
     """
 
@@ -49,9 +49,9 @@ class LeftOut:
     records: set[bytes] = dataclasses.field(default_factory=set)
 
     def to_scan(self, counts: dict[int, int], *, source_has_groups: bool) -> dict[int, int]:
-        """Return those of a server's databases, with their numbers of keys, whose keys `admits` must see.
+        """Filter a server's key counts down to the databases that must be scanned.
 
-        The other databases of a store with several groups cannot be scanned. Only `cached` writes there.
+        In a store with several groups, only database 0 can be scanned. Only `cached` writes to the others.
         """
         self.databases |= {database: count for database, count in counts.items() if self._excludes(database)}
         return {
@@ -61,9 +61,9 @@ class LeftOut:
         }
 
     def admits(self, database: int, key: bytes, *, is_misplaced: bool = False) -> bool:
-        """Return whether a key is copied. Otherwise it is noted.
+        """Return whether to copy a key. If not, record it.
 
-        `is_misplaced` says that it was found in a group that does not own its slot.
+        `is_misplaced` means that the key was found in a group that does not own its slot.
         """
         if self._excludes(database):
             self.databases.setdefault(database, 0)
@@ -84,8 +84,8 @@ class LeftOut:
         """List what was left out."""
         for database, count in sorted(self.databases.items()):
             size = f" with {count} keys" if count else ""
-            why = "as --skip-database says" if database in self.skipped else f"since {ONE_DATABASE}"
-            progress.note(f"left out: database {database}{size}, {why}")
+            reason = "as --skip-database says" if database in self.skipped else f"since {ONE_DATABASE}"
+            progress.note(f"left out: database {database}{size}, {reason}")
         if self.records:
             names = ", ".join(label(0, key) for key in sorted(self.records)[:LISTED])
             more = f" and {len(self.records) - LISTED} more" if len(self.records) > LISTED else ""

@@ -1,4 +1,4 @@
-"""Recognizes what operators mistake for a dump, and says how to get a dump from it."""
+"""Recognizes files that are mistaken for a dump, and explains how to get a dump from them."""
 
 from __future__ import annotations
 
@@ -32,17 +32,17 @@ FORMATS = (
 
 
 def format_of(head: bytes) -> str | None:
-    """What a file with these first bytes is, and what to do with it; None if that is not known."""
+    """Identify a file by its first bytes, and return a description with advice, or None."""
     return next((text for pattern, text in FORMATS if re.match(pattern, head, re.DOTALL)), None)
 
 
 def why_no_file(path: Path, name: str) -> str:
-    """The message for a source that is no regular file. `name` is how the operator wrote it."""
+    """Explain why the source is not a regular file. `name` is the path as the operator typed it."""
     if not path.exists():
         return f"{display_name(name)} is neither a file nor an address like redis://127.0.0.1:6379"
     if not path.is_dir():
         return f"{name} is a pipe or a device, but a dump is read several times: save it to a file first"
-    # Where a server has both, the log is newer than the dump.
+    # If both exist, the log is newer than the dump.
     if any(path.glob("*.aof")) or any(path.glob("*.manifest")) or any(path.glob("*/*.aof.manifest")):
         return f"{name} is a directory with an append-only log: {LOAD_THE_LOG}"
     if (path / "identity").exists():

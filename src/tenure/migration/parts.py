@@ -9,14 +9,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
 T = TypeVar("T")
-Address = tuple[int, bytes]  # of a key: its database and its name
+Address = tuple[int, bytes]  # (database, key)
 
 PART_BYTES = 1 << 20
 PART_ELEMENTS = 1000
 
 
 def in_parts(elements: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
-    """Lists of a bounded length and size. A larger element has a list of its own."""
+    """Yield lists of bounded length and size. An oversized element gets its own list."""
     part: list[T] = []
     total = 0
     for element in elements:
@@ -31,7 +31,7 @@ def in_parts(elements: Iterable[T], size_of: Callable[[T], int]) -> Iterator[lis
 
 
 def by_database(addresses: Iterable[Address]) -> Iterator[tuple[int, list[bytes]]]:
-    """Batches of the keys of one database."""
+    """Yield (database, keys) batches."""
     names = collections.defaultdict(list)
     for database, key in addresses:
         names[database].append(key)

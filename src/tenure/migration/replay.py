@@ -1,8 +1,8 @@
 """`Replay`: applies the writes of a source to the target, each at most once.
 
-A batch of writes and the position behind it, the checkpoint, are stored in one transaction that watches the previous
-checkpoint. After a lost reply or a crash, the checkpoint tells whether the batch took effect. A batch that
-is too large for the target is halved, even within a transaction of the source: no client uses the target yet.
+A batch of writes and the position after it, the checkpoint, are stored in one transaction that watches the previous
+checkpoint. After a lost reply or a crash, the checkpoint shows whether the batch took effect. A batch that is too large
+for the target is halved, even if that splits a source transaction, since no client uses the target yet.
 """
 
 from __future__ import annotations
@@ -29,25 +29,25 @@ if TYPE_CHECKING:
 
 NOT_WRITES = frozenset({b"REPLCONF", b"PUBLISH", b"SPUBLISH"})
 DELETIONS = frozenset({b"DEL", b"UNLINK"})  # a source also sends these for each key that expires
-MAX_BATCH_BYTES = 16 << 20  # of several commands
+MAX_BATCH_BYTES = 16 << 20  # a single command may exceed this
 MAX_COMMAND_BYTES = 60 << 20  # tenure queues 64 MiB in a transaction, and closes the connection soon above that
-FRAMING_BYTES = 16  # of an argument, at most
+FRAMING_BYTES = 16  # maximum protocol overhead per argument
 
 
 class Checkpoint(NamedTuple):
-    """How far the target has followed: a position in the source's history, and the database selected there."""
+    """The target's position in the source's replication stream, and the database selected at that point."""
 
     replication_id: str
     offset: int
     database: int
 
     def encode(self) -> bytes:
-        """The value of the checkpoint's key."""
+        """Return the stored form."""
         return " ".join(map(str, self)).encode()
 
     @classmethod
     def decode(cls, stored: bytes) -> Checkpoint | None:
-        """The checkpoint in a value; None if the value is something else."""
+        """Parse a stored value. Returns None if it is not a checkpoint."""
         match stored.decode(errors="replace").split():
             case [id, offset, database] if offset.isdecimal() and database.isdecimal():
                 return cls(id, int(offset), int(database))
@@ -55,28 +55,28 @@ class Checkpoint(NamedTuple):
 
 
 class Write(NamedTuple):
-    """A command for the target, and the position behind it, which names its database."""
+    """A command for the target, and the checkpoint after it, which includes its database."""
 
     command: Command
     reached: Checkpoint
 
 
 def sent_bytes(command: Command) -> int:
-    """The most bytes that a command takes in a request."""
+    """Return an upper bound on a command's encoded size."""
     return command_bytes(command) + FRAMING_BYTES * len(command)
 
 
 class Replay:
-    """The writes of one source, from a checkpoint on.
+    """Applies one source's writes, starting at a checkpoint.
 
     Attributes:
-        checkpoint: what the target has stored.
+        checkpoint: the checkpoint stored in the target.
         exact: whether every write is known to have succeeded in the target.
-        skipped: why the target has refused a write, by the name of its command.
-        client_writes: how many writes have arrived that cannot be expiries.
-        checks_deletions: whether the deletion of a key that was not about to expire counts, too. That costs a read.
-        fields_expire: whether HDEL may be an expiry.
-        pings: how many PINGs have arrived. Only a primary sends them; a replica passes on those of its primary.
+        skipped: maps a command name to the reason the target rejected it.
+        client_writes: the number of writes received, excluding possible expiries.
+        checks_deletions: whether `client_writes` includes deletions of keys not about to expire. This costs a read.
+        fields_expire: whether an HDEL may result from a field expiring.
+        pings: the number of PINGs received. Only a primary sends them; a replica relays them.
     """
 
     def __init__(self, target: Server, checkpoint: Checkpoint, progress: Progress, *, exact: bool) -> None:
@@ -99,10 +99,10 @@ class Replay:
         self._writes: list[Write] = []
 
     def apply(self, commands: list[tuple[list[bytes], int]]) -> None:
-        """Apply commands of the replication stream. A transaction of the source waits until it is complete."""
+        """Apply commands from the replication stream. Transactions are buffered until complete."""
         try:
             self._apply(commands)
-        except Interrupted as error:  # only the stored checkpoint can tell what became of the commands
+        except Interrupted as error:  # only the stored checkpoint shows which commands were applied
             raise MigrationError(f"{error}; run the command again when the target is back") from error
 
     def _apply(self, commands: list[tuple[list[bytes], int]]) -> None:
@@ -143,16 +143,16 @@ class Replay:
             del self._writes[:count]
 
     def _count_lasting(self, addresses: set[Address]) -> int:
-        """How many of these keys exist in the target, and are not about to expire."""
+        """Count the keys that exist in the target and are not about to expire."""
         count, soon_ms = 0, self._target.date_ms(now_ms()) + TTL_TOLERANCE_MS
-        for database, keys in by_database(one for one in addresses if self._has_database(one[0])):
+        for database, keys in by_database(address for address in addresses if self._has_database(address[0])):
             dates = self._target.require(database, [(b"PEXPIRETIME", key) for key in keys])
             count += sum(date == NO_TTL or released(date) > soon_ms for date in dates)
         return count
 
     def _store(self, writes: list[Write], reached: Checkpoint) -> None:
-        """Commit writes in as many transactions as the target needs. One that is too large costs no other write."""
-        fits = len(writes) < 2 or sum(sent_bytes(one.command) for one in writes) <= MAX_BATCH_BYTES
+        """Commit writes in as many transactions as needed. An oversized write is skipped without losing others."""
+        fits = len(writes) < 2 or sum(sent_bytes(write.command) for write in writes) <= MAX_BATCH_BYTES
         error = retrying(functools.partial(self._commit, self._batch(writes), reached)) if fits else None
         if fits and error is None:
             self.checkpoint = reached
@@ -165,7 +165,7 @@ class Replay:
             self._store([], reached)
 
     def _batch(self, writes: list[Write]) -> list[Command]:
-        """The writes with the SELECT commands that they need."""
+        """Return the writes' commands, with SELECT inserted as needed."""
         batch: list[Command] = []
         selected = 0
         for command, (_, _, database) in writes:
@@ -176,9 +176,9 @@ class Replay:
         return batch
 
     def _commit(self, batch: list[Command], reached: Checkpoint) -> ErrorReply | None:
-        """Store a batch with its checkpoint, without the commands that the target refuses.
+        """Commit a batch with its checkpoint, skipping commands that the target rejects.
 
-        Returns the error if the target refuses the batch as a whole. Then nothing has changed.
+        If the target rejects the whole batch, nothing changes and the error is returned.
         """
         connection = self._target.connection()
         while True:
@@ -189,7 +189,7 @@ class Replay:
                 return None
             if stored != self.checkpoint.encode():
                 raise MigrationError(f"another import or client has changed {CHECKPOINT.decode()} in the target")
-            # The checkpoint is absent while the batch runs, or SWAPDB would carry it to another database.
+            # Delete the checkpoint during the batch, or SWAPDB would move it to another database.
             before = [(b"MULTI",), (b"DEL", CHECKPOINT)]
             after = [(b"SELECT", b"0"), (b"SET", CHECKPOINT, reached.encode()), (b"EXEC",)]
             *queued, results = connection.run([*before, *batch, *after])
@@ -209,7 +209,7 @@ class Replay:
             batch = self._accepted(batch, queued[len(before) :])
 
     def _accepted(self, batch: list[Command], replies: list[object]) -> list[Command]:
-        """The commands whose replies are not errors."""
+        """Return the commands that succeeded, and record the rest as skipped."""
         accepted = []
         for command, reply in zip(batch, replies, strict=False):
             if isinstance(reply, ErrorReply):
@@ -220,9 +220,9 @@ class Replay:
 
     def _skip(self, name: bytes, reason: str) -> None:
         self.exact = False
-        if (shown := name.decode(errors="replace")) not in self.skipped:
-            self.skipped[shown] = reason
+        if (command_name := name.decode(errors="replace")) not in self.skipped:
+            self.skipped[command_name] = reason
             self._progress.note(
-                f"the target refuses a {shown} command ({reason}); "
+                f"the target refuses a {command_name} command ({reason}); "
                 "the keys that differ will be copied again at the switch"
             )

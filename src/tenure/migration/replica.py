@@ -1,4 +1,4 @@
-"""`Replica`: receives a server's dump and then its writes, by Redis's replication protocol (PSYNC).
+"""`Replica`: receives a server's dump and then its writes, using Redis's replication protocol (PSYNC).
 
 A server drops a replica that reads too slowly or stops acknowledging. So a thread receives the writes into a temporary
 file and sends the acknowledgements, however long the target takes to load the dump or to elect a leader.
@@ -25,14 +25,14 @@ ACKNOWLEDGE_S = 0.1
 
 
 def no_space(what: str, error: OSError) -> MigrationError:
-    """The error for a temporary file that cannot be written."""
+    """Return the error for a failed write to a temporary file."""
     return MigrationError(
         f"cannot store {what} in {tempfile.gettempdir()} ({error.strerror}): set TMPDIR to a folder with more room"
     )
 
 
 class Spool:
-    """A queue of bytes on disk, between one thread that puts and one that gets."""
+    """A disk-backed byte queue for one producer thread and one consumer thread."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
@@ -58,7 +58,7 @@ class Spool:
             self._changed.notify()
 
     def get(self, max_bytes: int, timeout_s: float) -> bytes:
-        """The next bytes; none if the time runs out."""
+        """Return the next bytes, or b"" on timeout."""
         with self._changed:
             self._changed.wait_for(lambda: self._start < self._end or self._failure, timeout_s)
             if self._start == self._end and self._failure is not None:
@@ -69,44 +69,44 @@ class Spool:
 
 
 class CommandParser:
-    """Splits a replication stream into commands. It keeps its place within a command, so nothing is parsed twice."""
+    """Splits a replication stream into commands. It resumes mid-command, so nothing is parsed twice."""
 
     def __init__(self, offset: int) -> None:
-        self._offset = offset  # of the buffer's beginning
+        self._offset = offset  # stream offset of the buffer's start
         self._buffer = bytearray()
         self._command: list[bytes] = []
         self._missing = 0
 
     def feed(self, data: bytes) -> list[tuple[list[bytes], int]]:
-        """The commands that `data` completes, each with the offset of its end."""
-        buffer, commands, at = self._buffer, [], 0
+        """Parse `data`, and return each completed command with its end offset."""
+        buffer, commands, position = self._buffer, [], 0
         buffer += data
-        while (line_end := buffer.find(b"\r\n", at)) >= 0:
-            digits = buffer[at + 1 : line_end]
-            if buffer[at] != ord("$" if self._missing else "*") or not digits.isdigit():
-                raise MigrationError(f"the replication stream is malformed at offset {self._offset + at}")
+        while (line_end := buffer.find(b"\r\n", position)) >= 0:
+            digits = buffer[position + 1 : line_end]
+            if buffer[position] != ord("$" if self._missing else "*") or not digits.isdigit():
+                raise MigrationError(f"the replication stream is malformed at offset {self._offset + position}")
             if not self._missing:
-                self._command, self._missing, at = [], int(digits), line_end + 2
+                self._command, self._missing, position = [], int(digits), line_end + 2
                 continue
             end = line_end + 2 + int(digits)
             if end + 2 > len(buffer):
                 break
             self._command.append(bytes(buffer[line_end + 2 : end]))
-            self._missing, at = self._missing - 1, end + 2
+            self._missing, position = self._missing - 1, end + 2
             if not self._missing:
-                commands.append((self._command, self._offset + at))
-        del buffer[:at]
-        self._offset += at
+                commands.append((self._command, self._offset + position))
+        del buffer[:position]
+        self._offset += position
         return commands
 
 
 class Replica:
-    """One replication link. Call `request`, then `receive_dump` if it says so, then `start`, then `commands`.
+    """One replication link. Call `request`, then `receive_dump` if it returned False, then `start` and `commands`.
 
     Attributes:
         replication_id: identifies the source's history of writes.
         offset: where in that history the link begins.
-        applied_offset: what to acknowledge to the source, whose WAIT and INFO rely on it.
+        applied_offset: the offset to acknowledge. The source uses it for WAIT and INFO.
     """
 
     def __init__(self, url: str) -> None:
@@ -117,7 +117,7 @@ class Replica:
         self._closing = threading.Event()
 
     def close(self) -> None:
-        """End the link."""
+        """Close the link."""
         self._closing.set()
         self._resources.close()
 
@@ -129,7 +129,7 @@ class Replica:
         """Ask for the writes after `offset`. Returns False if the source begins with a dump instead."""
         position = (b"?", b"-1") if replication_id is None else (replication_id.encode(), b"%d" % (offset + 1))
         self._connection.run([(b"REPLCONF", b"capa", b"eof", b"capa", b"psync2")])
-        self._connection.run([(b"REPLCONF", b"version", b"9.0.0")])  # Valkey sends field TTLs to no older replica
+        self._connection.run([(b"REPLCONF", b"version", b"9.0.0")])  # required for Valkey to send field TTLs
         with self._connection.guarded():
             self._connection.socket.sendall(encode_command((b"PSYNC", *position)))
         reply = self._line().decode(errors="replace")
@@ -148,7 +148,7 @@ class Replica:
         )
 
     def receive_dump(self, progress: Progress) -> IO[bytes]:
-        """The source's dump in a temporary file, which the caller closes."""
+        """Receive the source's dump into a temporary file, which the caller must close."""
         try:
             with contextlib.ExitStack() as stack:
                 file = stack.enter_context(tempfile.TemporaryFile())
@@ -160,7 +160,7 @@ class Replica:
         return file
 
     def _write_dump(self, file: IO[bytes], progress: Progress) -> None:
-        """The dump's header gives either its size or the mark that ends it."""
+        """Copy the dump to `file`. Its header gives either its size or an end marker."""
         header = self._line()
         if header.startswith(b"$EOF:"):
             progress.begin("receiving the dump")
@@ -180,7 +180,7 @@ class Replica:
             raise MigrationError(f"{self._connection.name} sends no dump, but {header!r}")
 
     def start(self) -> None:
-        """Begin to receive the source's writes."""
+        """Start receiving the source's writes."""
         self._spool = Spool(self._resources.enter_context(tempfile.TemporaryFile(buffering=0)))  # noqa: SIM115
         self._parser = CommandParser(self.offset)
         thread = threading.Thread(target=self._receive_writes, name="tenure-replica", daemon=True)
@@ -188,7 +188,7 @@ class Replica:
         self._resources.callback(thread.join)
 
     def commands(self, timeout_s: float) -> list[tuple[list[bytes], int]]:
-        """The next commands, each with the offset of its end; none if the time runs out."""
+        """Return the next commands with their end offsets, or an empty list on timeout."""
         return self._parser.feed(self._spool.get(CHUNK_BYTES, timeout_s))
 
     def _receive(self, max_bytes: int) -> bytes:
@@ -201,7 +201,7 @@ class Replica:
         raise ConnectionError("the server closed the replication link")
 
     def _line(self) -> bytes:
-        """The next line. While a server prepares its dump, it sends bare newlines."""
+        """Read a line, skipping the bare newlines that a server sends while preparing its dump."""
         line = b""
         while not line.endswith(b"\r\n") and len(line) < CHUNK_BYTES:
             line = (line + self._receive(1)).lstrip(b"\n")
@@ -210,20 +210,20 @@ class Replica:
     def _receive_writes(self) -> None:
         socket = self._connection.socket
         socket.settimeout(ACKNOWLEDGE_S)
-        heard, acknowledged = time.monotonic(), 0.0
+        heard_at, acknowledged_at = time.monotonic(), 0.0
         try:
             while not self._closing.is_set():
                 with self._connection.guarded():
-                    if time.monotonic() - acknowledged >= ACKNOWLEDGE_S:
+                    if time.monotonic() - acknowledged_at >= ACKNOWLEDGE_S:
                         socket.sendall(encode_command((b"REPLCONF", b"ACK", b"%d" % self.applied_offset)))
-                        acknowledged = time.monotonic()
+                        acknowledged_at = time.monotonic()
                     try:
                         data = self._receive_unguarded(16 * CHUNK_BYTES)
                     except TimeoutError:
-                        if time.monotonic() - heard > REPLY_S:  # even an idle server pings its replicas
+                        if time.monotonic() - heard_at > REPLY_S:  # even an idle server pings its replicas
                             raise
                         continue
-                heard = time.monotonic()
+                heard_at = time.monotonic()
                 self._spool.put(data)
             self._spool.fail(Interrupted(f"{self._connection.name}: the replication link is closed"))
         except Interrupted as error:

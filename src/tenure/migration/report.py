@@ -1,4 +1,4 @@
-"""What a migration tells its caller: its progress, its result, or why it cannot continue."""
+"""The progress, result and error types of a migration."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from typing import Protocol
 
 
 class MigrationError(Exception):
-    """The migration cannot continue. The message is a sentence for the operator."""
+    """The migration cannot continue. The message is meant for the operator."""
 
 
 class NothingFound(MigrationError):
-    """The source is empty. More often than not it is the wrong one, so the copy does not count as a success."""
+    """The source is empty. That usually means it is the wrong source, so the copy fails."""
 
     def __init__(self, finding: str) -> None:
         super().__init__(f"{finding}. If the source is meant to be empty, add --allow-empty")
@@ -35,9 +35,9 @@ class Report:
     """The result of a migration.
 
     Attributes:
-        copied: how many keys or items arrived.
-        refused: the reason for everything that was not copied, by its label.
-        different: the labels of what the final comparison found to differ.
+        copied: the number of keys or items copied.
+        refused: maps the label of each item that was not copied to the reason.
+        different: the labels of items that differed in the final comparison.
     """
 
     copied: int = 0

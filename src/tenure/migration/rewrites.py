@@ -1,6 +1,6 @@
-"""Undoes the rewrites by which a source turns a command that tenure has into one that it refuses.
+"""Undoes replication rewrites that turn a command tenure supports into a form it rejects.
 
-Commands that a client itself chose are left alone. If tenure lacks one, the operator must learn of it before the move.
+Commands that a client chose are left alone. If tenure lacks one, the operator must find out before switching.
 """
 
 from __future__ import annotations
@@ -14,21 +14,21 @@ STRATEGIES = (b"MAXLEN", b"MINID")
 
 
 def for_clients(command: Command) -> Command:
-    """A replicated command in a form that a server accepts from a client, with the same effect."""
+    """Convert a replicated command to an equivalent that servers accept from clients."""
     return without_limit(command) if command[0].upper() in (b"XADD", b"XTRIM") else command
 
 
 def without_limit(command: Command) -> Command:
-    """XADD or XTRIM without LIMIT. A source replaces `~` by the exact result, and its replicas ignore the LIMIT."""
-    at = 2
-    while at + 1 < len(command):
-        option = command[at].upper()
+    """Strip LIMIT from XADD or XTRIM. The source replaces `~` with the exact result, and replicas ignore LIMIT."""
+    index = 2
+    while index + 1 < len(command):
+        option = command[index].upper()
         if option == b"LIMIT":
-            command = [*command[:at], *command[at + 2 :]]
+            command = [*command[:index], *command[index + 2 :]]
         elif option in STRATEGIES:
-            at += 3 if command[at + 1] in (b"=", b"~") else 2
+            index += 3 if command[index + 1] in (b"=", b"~") else 2
         elif option == b"NOMKSTREAM":
-            at += 1
+            index += 1
         else:
-            break  # the entry's id; a field behind it may be named LIMIT
+            break  # the entry's id; a later field may be named LIMIT
     return command

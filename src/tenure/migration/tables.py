@@ -1,6 +1,6 @@
 """Copies DynamoDB tables from one endpoint to another with boto3, and compares them.
 
-As with Redis keys, an item that the target already has counts as copied, so a copy is continued by running it again.
+As with Redis keys, an item that the target already has counts as copied, so a copy can be resumed by rerunning it.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ Item = dict[str, Any]
 
 READ_BATCH, WRITE_BATCH = 100, 25  # DynamoDB's limits
 LONGEST_PAUSE_S = 5.0
-THROTTLED_S = 600.0  # for one request; DynamoDB adapts its capacity within minutes
+THROTTLED_S = 600.0  # how long to retry a throttled request; DynamoDB adapts its capacity within minutes
 THROTTLES = ("ProvisionedThroughputExceededException", "ThrottlingException", "RequestLimitExceeded")
-TOO_MANY_AT_ONCE = "LimitExceededException"  # of CreateTable, while other tables are being created
-UNKNOWN_OPERATION = "UnknownOperationException"  # DynamoDB Local and other emulators lack some
+TOO_MANY_AT_ONCE = "LimitExceededException"  # from CreateTable, while other tables are being created
+UNKNOWN_OPERATION = "UnknownOperationException"  # emulators such as DynamoDB Local lack some operations
 ANSWERS = {"list_tables": "TableNames", "describe_table": "Table", "scan": "Items", "batch_get_item": "Responses"}
 AWS_REGION = re.compile(r"\bdynamodb(?:-fips)?\.([a-z]+(?:-[a-z]+)+-\d+)\.")
 
@@ -43,7 +43,7 @@ class Endpoint:
         self._has_throttled = False
         try:
             session = boto3.Session(profile_name=profile)
-            region = found[1] if (found := AWS_REGION.search(url)) else session.region_name or "us-east-1"
+            region = match[1] if (match := AWS_REGION.search(url)) else session.region_name or "us-east-1"
             self.region = region
             config = Config(connect_timeout=10)
             self._client = session.client("dynamodb", endpoint_url=url, region_name=region, config=config)
@@ -51,16 +51,16 @@ class Endpoint:
             raise MigrationError(f"{url}: {error}") from error
 
     def close(self) -> None:
-        """Close its connections."""
+        """Close the client's connections."""
         self._client.close()
 
     def call(self, operation: str, expected: Sequence[str] = (), **request: Any) -> Any:
-        """The answer to a request. An error with an `expected` code is returned, too: it has the field "Error"."""
-        give_up, pauses = time.monotonic() + THROTTLED_S, with_pauses()
+        """Send a request and return the response. Errors with an `expected` code are returned, under "Error"."""
+        deadline, pauses = time.monotonic() + THROTTLED_S, with_pauses()
         while True:
             next(pauses)
             try:
-                answer = getattr(self._client, operation)(**request)
+                response = getattr(self._client, operation)(**request)
             except BotoCoreError as error:
                 raise MigrationError(f"{self.url}: {error}") from error
             except ClientError as error:
@@ -68,11 +68,11 @@ class Endpoint:
                     return error.response
                 if code not in (*THROTTLES, TOO_MANY_AT_ONCE):
                     raise MigrationError(f"{self.url}: {error}") from error
-                self._note_throttling(error, give_up)
+                self._note_throttling(error, deadline)
             else:
-                if operation in ANSWERS and ANSWERS[operation] not in answer:
+                if operation in ANSWERS and ANSWERS[operation] not in response:
                     raise MigrationError(f"{self.url} does not answer as DynamoDB does: check the address and its port")
-                return answer
+                return response
 
     def _note_throttling(self, error: ClientError, give_up: float) -> None:
         if time.monotonic() > give_up:
@@ -85,7 +85,7 @@ class Endpoint:
             self._progress.note(f"{self.url} throttles requests, so the copy slows down ({error})")
 
     def pages(self, operation: str, last: str, start: str, **request: Any) -> Iterator[Any]:
-        """The pages of a listing, where the field `last` of an answer becomes `start` in the next request."""
+        """Yield the pages of a listing, passing each response's `last` field as the next request's `start`."""
         while True:
             yield (page := self.call(operation, **request))
             if last not in page:
@@ -126,7 +126,7 @@ def copy_tables(
 
 
 def definition(table: Item) -> Item:
-    """The CreateTable request for a table's description. Encryption keys are left out: they belong to one account."""
+    """Build a CreateTable request from a table's description, omitting the account-specific encryption keys."""
     on_demand = table.get("BillingModeSummary", {}).get("BillingMode") == "PAY_PER_REQUEST"
     on_demand |= not table.get("ProvisionedThroughput", {}).get("ReadCapacityUnits")  # emulators may omit the mode
 
@@ -152,18 +152,18 @@ def definition(table: Item) -> Item:
 
 
 def key_types(table: Item) -> dict[str, tuple[str, str]]:
-    """The role and the type of each attribute of a table's primary key."""
-    types = {one["AttributeName"]: one["AttributeType"] for one in table["AttributeDefinitions"]}
-    return {one["AttributeName"]: (one["KeyType"], types[one["AttributeName"]]) for one in table["KeySchema"]}
+    """Return the role and type of each primary key attribute."""
+    types = {field["AttributeName"]: field["AttributeType"] for field in table["AttributeDefinitions"]}
+    return {field["AttributeName"]: (field["KeyType"], types[field["AttributeName"]]) for field in table["KeySchema"]}
 
 
 def canonical(item: Item) -> frozenset[object]:
-    """An item, independent of the order of sets and the spelling of numbers."""
+    """Normalize an item, so that set order and number formatting do not matter."""
     return frozenset((name, canonical_value(value)) for name, value in item.items())
 
 
 def canonical_value(value: Item) -> object:
-    """The same for one attribute value."""
+    """Normalize one attribute value."""
     ((type, content),) = value.items()
     return type, CANONICAL[type](content) if type in CANONICAL else content
 
@@ -179,7 +179,7 @@ CANONICAL: dict[str, Callable[[Any], object]] = {
 
 
 def with_pauses() -> Iterator[None]:
-    """An endless loop whose rounds are further and further apart."""
+    """Yield forever, with exponential backoff between iterations."""
     pause_s = 0.05
     while True:
         yield
@@ -188,7 +188,7 @@ def with_pauses() -> Iterator[None]:
 
 
 class TableCopy:
-    """The steps that copy one table."""
+    """Copies one table, step by step."""
 
     def __init__(self, source: Endpoint, target: Endpoint, name: str, progress: Progress, report: Report) -> None:
         self._source = source
@@ -222,10 +222,10 @@ class TableCopy:
         """Write the source's items to the target."""
         for items in self._scan("copying"):
             wanted = []
-            for item, found in zip(items, [None] * len(items) if replace else self._read(items), strict=True):
-                if found is None:
+            for item, existing in zip(items, [None] * len(items) if replace else self._read(items), strict=True):
+                if existing is None:
                     wanted.append(item)
-                elif found == canonical(item):
+                elif existing == canonical(item):
                     self._report.copied += 1
                 else:
                     self._report.refused[self._label(item)] = "the target has another item; --replace overwrites it"
@@ -233,20 +233,20 @@ class TableCopy:
                 self._write(wanted[start : start + WRITE_BATCH])
 
     def compare(self) -> None:
-        """Report the source's items that the target lacks or has with other attributes."""
+        """Report source items that are missing or different in the target."""
         for items in self._scan("comparing"):
-            for item, found in zip(items, self._read(items), strict=True):
-                if found != canonical(item) and self._label(item) not in self._report.refused:
+            for item, existing in zip(items, self._read(items), strict=True):
+                if existing != canonical(item) and self._label(item) not in self._report.refused:
                     self._report.different.append(self._label(item))
 
     def copy_time_to_live(self) -> None:
-        """Let items expire in the target if they do in the source."""
+        """Enable TTL in the target if the source has it enabled."""
         request: Item = {"TableName": self._name, "expected": [UNKNOWN_OPERATION]}
-        wanted, found = (
-            one.call("describe_time_to_live", **request).get("TimeToLiveDescription", {"TimeToLiveStatus": "DISABLED"})
-            for one in (self._source, self._target)
+        wanted, actual = (
+            side.call("describe_time_to_live", **request).get("TimeToLiveDescription", {"TimeToLiveStatus": "DISABLED"})
+            for side in (self._source, self._target)
         )
-        if wanted["TimeToLiveStatus"] in ("ENABLED", "ENABLING") and found["TimeToLiveStatus"] == "DISABLED":
+        if wanted["TimeToLiveStatus"] in ("ENABLED", "ENABLING") and actual["TimeToLiveStatus"] == "DISABLED":
             setting = {"Enabled": True, "AttributeName": wanted["AttributeName"]}
             if "Error" in self._target.call("update_time_to_live", **request, TimeToLiveSpecification=setting):
                 reason = f"{self._target.url} has no UpdateTimeToLive, so items never expire there"
@@ -267,14 +267,14 @@ class TableCopy:
                 self._progress.advance(len(page["Items"]))
 
     def _read(self, items: list[Item]) -> Sequence[object]:
-        """What the target has under the keys of these items, in canonical form; None where it has nothing."""
+        """Read the target's version of each item in canonical form, or None if it is missing."""
         keys, found = list(map(self._key, items)), {}
         request = {self._name: {"Keys": keys, "ConsistentRead": True}}
         for _ in with_pauses():
-            answer = self._target.call("batch_get_item", RequestItems=request)
-            for item in answer["Responses"].get(self._name, ()):
+            response = self._target.call("batch_get_item", RequestItems=request)
+            for item in response["Responses"].get(self._name, ()):
                 found[canonical(self._key(item))] = canonical(item)
-            if not (request := answer.get("UnprocessedKeys")):
+            if not (request := response.get("UnprocessedKeys")):
                 break
         return [found.get(canonical(key)) for key in keys]
 

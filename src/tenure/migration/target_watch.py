@@ -1,4 +1,4 @@
-"""`TargetWatch`: learns which keys change in the target, by the invalidation messages of client-side caching.
+"""`TargetWatch`: detects key changes in the target, using client-side caching invalidation messages.
 
 No client may write to the target of an import. If one does, a key that was compared already must be compared again.
 """
@@ -14,7 +14,7 @@ class TargetWatch:
     """One connection that receives the names of all changed keys, without their databases."""
 
     def __init__(self, url: str) -> None:
-        """Begin to watch. Raises `MigrationError` if the target refuses."""
+        """Start watching. Raises `MigrationError` if the target refuses."""
         self._connection = connection = Connection(url)
         replies = connection.run([(b"CLIENT", b"ID")])
         if not first_error(replies):
@@ -29,7 +29,7 @@ class TargetWatch:
         self._connection.close()
 
     def changed(self) -> list[bytes] | None:
-        """The keys that have changed since the last call; None if any key may have."""
+        """Return the keys changed since the last call, or None if any key may have changed."""
         names: list[bytes] = []
         try:
             (reply,) = self._connection.run([(b"PING",)])

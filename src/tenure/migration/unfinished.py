@@ -1,7 +1,7 @@
-"""Recognizes a store that `tenure import --follow` has begun to fill, and has not switched over to.
+"""Detects a store in which `tenure import --follow` has started but not yet switched over.
 
-Such a store has the import's checkpoint among its keys. It may lack keys and writes, and some keys do not expire.
-Members import this module, so it needs no Redis client.
+Such a store contains the import's checkpoint key. It may lack keys and writes, and some keys do not expire. Members
+import this module, so it must not depend on a Redis client.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ if TYPE_CHECKING:
 __all__: list[str] = []
 
 CHECKPOINT = b"tenure:import:checkpoint"  # in database 0 of a target that follows another server
-COPYING = b"copying"  # in place of the checkpoint, while the keys belong to no position in the source's history
+COPYING = b"copying"  # placeholder checkpoint while the data matches no replication offset
 UNFINISHED = "an import with --follow has not switched over, so writes may be missing and some keys do not expire"
 FINISH_IT = "switch over, after running `tenure import --follow` again if it has ended"
 
 
 def has_unfinished_import(engine: object) -> bool:
-    """Whether this member's own copy of the store has the checkpoint. It asks no other member."""
+    """Whether this member's local copy contains the checkpoint. No other member is contacted."""
     machine = getattr(engine, "state_machine", None)
     return isinstance(machine, KeyValueMachine) and is_unfinished(machine.view)
 
 
 def is_unfinished(view: View) -> bool:
-    """The same for any replica."""
+    """Whether `view` contains the checkpoint."""
     return Snapshot(view).count(CHECKPOINT, CHECKPOINT + b"\0") > 0

@@ -27,8 +27,8 @@ HYPERLOGLOG_REGISTERS = 16384
 class Collection:
     """A list, set, hash or sorted set.
 
-    In the elements of a hash, fields and values alternate. So do members and scores (as text) in a sorted set.
-    `field_expiries` has the fields with a TTL, and when they expire in Unix time by this machine's clock.
+    `elements` alternates fields and values for a hash, and members and scores (as text) for a sorted set.
+    `field_expiries` maps each field with a TTL to its expiry, in Unix milliseconds by the local clock.
     """
 
     kind: Kind
@@ -36,7 +36,7 @@ class Collection:
     field_expiries: dict[bytes, int] = dataclass_field(default_factory=dict)
 
     def pairs(self) -> Iterator[tuple[bytes, bytes]]:
-        """The fields with their values, or the members with their scores."""
+        """Yield (field, value) or (member, score) pairs."""
         return zip(self.elements[::2], self.elements[1::2], strict=True)
 
 
@@ -48,7 +48,7 @@ class Consumer(NamedTuple):
 
 
 class ConsumerGroup(NamedTuple):
-    """A consumer group. `pending` has the time of the last delivery and the number of deliveries, by raw id."""
+    """A consumer group. `pending` maps raw ids to (last delivery time, delivery count)."""
 
     last_id: StreamId
     entries_read: int
@@ -69,7 +69,7 @@ class Stream:
     groups: dict[bytes, ConsumerGroup]
 
     def entries(self) -> Iterator[tuple[StreamId, list[bytes]]]:
-        """Every entry's id, and its alternating fields and values."""
+        """Yield each entry's id, and its alternating fields and values."""
         for base, listpack in self.nodes:
             base_ms, base_sequence = RAW_ID.unpack(base)
             node = elements_of(listpack)
@@ -77,7 +77,7 @@ class Stream:
             rest = iter(node[4 + len(shared) :])
             for flags, ms, sequence in zip(rest, rest, rest, strict=True):
                 if int(flags) & SAME_FIELDS:
-                    fields = [one for pair in zip(shared, rest, strict=False) for one in pair]
+                    fields = [element for pair in zip(shared, rest, strict=False) for element in pair]
                 else:
                     fields = list(itertools.islice(rest, 2 * int(next(rest, b""))))
                 next(rest, None)  # the entry's size, for reading backwards
@@ -104,17 +104,17 @@ class Entry(NamedTuple):
 
 
 def now_ms() -> int:
-    """Unix time by this machine's clock."""
+    """Return the Unix time in milliseconds."""
     return time.time_ns() // 1_000_000
 
 
 def label(database: int, key: bytes) -> str:
-    """How messages name a key."""
+    """Describe a key for messages."""
     return f"{key!r} in database {database}" if database else repr(key)
 
 
 def size_bytes(value: Value) -> int:
-    """Roughly how much a server has to store for a value."""
+    """Estimate a value's size on a server."""
     if isinstance(value, Collection):
         return sum(map(len, value.elements)) + 64 * len(value.elements)
     if isinstance(value, Stream):
@@ -123,12 +123,12 @@ def size_bytes(value: Value) -> int:
 
 
 def field_expiries(value: Value) -> dict[bytes, int]:
-    """When the fields of a value expire; nothing unless it is a hash."""
+    """Return the field expiries of a hash; empty for other types."""
     return value.field_expiries if isinstance(value, Collection) else {}
 
 
 def with_field_dates(value: Value, convert: Callable[[int], int]) -> Value:
-    """The value with the expiries of its fields by another clock."""
+    """Return the value with `convert` applied to its field expiries."""
     if not isinstance(value, Collection) or not value.field_expiries:
         return value
     dates = {field: convert(date_ms) for field, date_ms in value.field_expiries.items()}
@@ -141,7 +141,7 @@ def same_value(one: Value, other: Value) -> bool:
 
 
 def contents(value: Value) -> object:
-    """A value without what may differ between a Redis and its own replica: encodings, caches, delivery statistics."""
+    """Normalize a value, dropping what can differ even between replicas: encodings, caches and delivery statistics."""
     match value:
         case Collection(kind="set"):
             return value.kind, set(value.elements)
@@ -151,7 +151,10 @@ def contents(value: Value) -> object:
             return value.kind, {member: float(score) for member, score in value.pairs()}
         case Stream():
             groups = {
-                name: (group.last_id, {id: owner for owner, one in group.consumers.items() for id in one.pending})
+                name: (
+                    group.last_id,
+                    {id: owner for owner, consumer in group.consumers.items() for id in consumer.pending},
+                )
                 for name, group in value.groups.items()
             }
             return list(value.entries()), value.last_id, groups
@@ -161,7 +164,7 @@ def contents(value: Value) -> object:
 
 
 def hyperloglog_registers(value: bytes) -> int:
-    """The registers of a sparse or dense HyperLogLog as one number, six bits each."""
+    """Pack a sparse or dense HyperLogLog's six-bit registers into one integer."""
     body = value[HYPERLOGLOG_HEADER_BYTES:]
     if value[4] == 0:
         return int.from_bytes(body, "little")

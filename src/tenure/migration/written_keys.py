@@ -1,4 +1,4 @@
-"""`WrittenKeys`: the keys that a replicated command may have changed. It may name too many, but never too few."""
+"""`WrittenKeys`: finds the keys that a replicated command may have changed. It errs on the side of too many."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ if TYPE_CHECKING:
 
 WITHOUT_KEYS = (*NOT_WRITES, b"PING", b"SELECT", b"MULTI", b"EXEC", b"FUNCTION", b"SCRIPT")
 ALL_ARGUMENTS = slice(1, None)
-MAX_NAME_BYTES = 1 << 16  # a longer argument is a value, which must not be kept and sent as the name of a key
+MAX_NAME_BYTES = 1 << 16  # a longer argument is presumably a value, and too large to track as a key
 
 
 class WrittenKeys:
-    """Learns from COMMAND INFO where the keys of each command are."""
+    """Locates each command's key arguments with COMMAND INFO."""
 
     def __init__(self, *servers: Server) -> None:
-        """The first of `servers` that knows a command decides."""
+        """Each command is looked up on the first of `servers` that knows it."""
         self._servers = servers
         self._positions: dict[bytes, slice | None] = dict.fromkeys(WITHOUT_KEYS, slice(0))
         self._positions[b"XGROUP"] = slice(2, 3)  # only its subcommands declare keys
 
     def of(self, command: Command) -> Command | None:
-        """The names of the keys, in whichever database; None if the command may have changed any key."""
+        """Return the command's keys, without their databases, or None if it may have changed any key."""
         name = command[0].upper()
         if name not in self._positions:
             self._positions[name] = self._look_up(name)
@@ -44,7 +44,7 @@ class WrittenKeys:
             if isinstance(reply, ErrorReply) or not reply or not reply[0]:
                 continue
             flags, first, last, step = reply[0][2:6]
-            if b"module" in flags:  # it may change keys that it does not name
+            if b"module" in flags:  # module commands can change undeclared keys
                 return None
             if b"movablekeys" in flags:
                 return ALL_ARGUMENTS

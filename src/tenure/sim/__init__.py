@@ -1,6 +1,6 @@
 """A deterministic cluster simulator, operation histories, and a linearizability checker.
 
-Public: use it to test your own deployments and your own histories. `docs/testing.md` says how.
+Use this public API to test your own deployments and histories. See `docs/testing.md`.
 """
 
 from tenure.machine import Command, StateMachine

@@ -1,4 +1,4 @@
-"""`python -m tenure.sim [run | long | guards] ...`: the simulator from a shell.
+"""`python -m tenure.sim [run | long | guards] ...`: the simulator's command line.
 
 `run` (the default) and `long` run one seed after another and then print their coverage. A failing seed is shrunk and
 printed as a scenario. `--profile random` draws a different profile for every seed. `guards` prints the guard table.
@@ -38,13 +38,13 @@ def seeds(text: str) -> range:
 def assignments(changes: list[str]) -> dict[str, int]:
     """Parse `--set` options, such as `drop_ppm=1000`, into new values for a profile's fields."""
     fields = {field.name for field in dataclasses.fields(Profile)}
-    wanted = {}
+    values = {}
     for change in changes:
         name, _, value = change.partition("=")
         if name not in fields:
             raise SystemExit(f"no such field of a profile: {name}")
-        wanted[name] = int(value)
-    return wanted
+        values[name] = int(value)
+    return values
 
 
 def world(name: str, changes: dict[str, int]) -> Callable[[int], Profile]:
@@ -211,29 +211,29 @@ def add_world(parser: argparse.ArgumentParser, profile: str, operations: int) ->
 
 def main(arguments: list[str] | None = None) -> int:
     """Run the command. Returns 1 if a violation was found, or a target was not reached."""
-    given = list(sys.argv[1:] if arguments is None else arguments)
+    argv = list(sys.argv[1:] if arguments is None else arguments)
     parser = argparse.ArgumentParser(prog="python -m tenure.sim", description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
-    one = commands.add_parser("run", help="run the given seeds")
-    one.add_argument(
+    run_parser = commands.add_parser("run", help="run the given seeds")
+    run_parser.add_argument(
         "--seeds", type=seeds, default=range(1, 11), metavar="A:B", help="seed A, or A up to but excluding B"
     )
-    one.add_argument("--keep-going", action="store_true", help="continue after a seed with a violation")
-    add_world(one, "swarm", 20_000)
-    many = commands.add_parser("long", help="run seeds until every coverage target is reached")
-    many.add_argument("--seeds", type=seeds, default=range(1, 2), metavar="A", help="the first seed")
-    many.add_argument("--max-seconds", type=float, default=24 * 3600.0, help="give up after this long")
-    add_world(many, RANDOM, 5_000)
+    run_parser.add_argument("--keep-going", action="store_true", help="continue after a seed with a violation")
+    add_world(run_parser, "swarm", 20_000)
+    long_parser = commands.add_parser("long", help="run seeds until every coverage target is reached")
+    long_parser.add_argument("--seeds", type=seeds, default=range(1, 2), metavar="A", help="the first seed")
+    long_parser.add_argument("--max-seconds", type=float, default=24 * 3600.0, help="give up after this long")
+    add_world(long_parser, RANDOM, 5_000)
     guards_parser = commands.add_parser("guards", help="print, for every hazard, what its guard prevents")
     guards_parser.add_argument("--only", default="", metavar="H01,...", help="these hazards")
     guards_parser.add_argument(
         "--seeds", type=int, default=WITH_GUARD_SEEDS, help="runs with the guard, for each hazard"
     )
     guards_parser.add_argument("--json", metavar="FILE", help="write the table")
-    if not given or (given[0] not in commands.choices and given[0] not in ("-h", "--help")):
-        given.insert(0, "run")
-    chosen = parser.parse_args(given)
-    return {"run": run, "long": long, "guards": guards}[chosen.command](chosen)
+    if not argv or (argv[0] not in commands.choices and argv[0] not in ("-h", "--help")):
+        argv.insert(0, "run")
+    options = parser.parse_args(argv)
+    return {"run": run, "long": long, "guards": guards}[options.command](options)
 
 
 if __name__ == "__main__":

@@ -101,7 +101,7 @@ class Coverage:
         return shares.get(name, self.counters[name])
 
     def lacking(self, targets: Mapping[str, int] = TARGETS) -> dict[str, int]:
-        """The targets that are not reached yet."""
+        """Return the targets that have not been reached."""
         return {name: wanted for name, wanted in targets.items() if self.reached(name) < wanted}
 
     def table(self, targets: Mapping[str, int] | None = None) -> str:
@@ -118,7 +118,7 @@ class Coverage:
         return "\n".join(f"{label:<{width}}  {value:>12}  {wanted}".rstrip() for label, value, wanted in rows)
 
     def as_json(self) -> dict[str, object]:
-        """Everything that was counted, for a program to read."""
+        """Return all counts as JSON-compatible data."""
         return {
             "runs": self.runs,
             "violations": self.violations,

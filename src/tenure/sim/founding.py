@@ -1,13 +1,13 @@
-"""The explicit-state model of how a group begins: three founders that crash or lose a disk at any step.
+"""An explicit-state model of group creation, with three founders that can crash or lose a disk at any step.
 
     python -m tenure.sim.founding
 
-The search visits every order of messages; each may arrive late, repeatedly or never. It checks three things in every
-state. No second group is committed. No leader lacks a committed entry. And the group is not stuck: without further
-faults, the remaining members elect a leader that commits. With a rule left out, a check fails and a shortest trace is
+The search visits every message order; a message may arrive late, repeatedly or never. In every state it checks that no
+second group is committed, that no leader lacks a committed entry, and that the group is not stuck: without further
+faults, the remaining members elect a leader that commits. If a rule is omitted, a check fails and a shortest trace is
 printed.
 
-The rules are those of `_raft/admission.pyx`. Pre-vote is left out, so more can happen here than there.
+The rules mirror `_raft/admission.pyx`. Pre-vote is omitted, so the model allows more behaviours than the code.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Log(NamedTuple):
 class Member(NamedTuple):
     """The state of one founder.
 
-    `voted` means that it gave a founding vote, and `lost` that it knows that it lost its disk. Both outlast a term.
+    `voted` means it cast a founding vote, and `lost` means it knows it lost its disk. Both persist across terms.
     """
 
     term: int = 0
@@ -84,7 +84,7 @@ class State(NamedTuple):
 
 @dataclass(frozen=True)
 class Found:
-    """What a search found."""
+    """The result of a search."""
 
     states: int
     broken: str  # "two groups", "lost entry", "stuck", or empty if every check holds
@@ -114,7 +114,7 @@ def changed(state: State, at: int, member: Member, *sent: Message) -> State:
 
 
 def up_to_date(candidate: Log | None, voter: Log | None) -> bool:
-    """Whether the candidate's log is up to date, by Raft's rule. With one entry a term, the terms decide."""
+    """Whether the candidate's log is up to date by Raft's rule. With one entry per term, only terms matter."""
     return voter is None or (candidate is not None and candidate.term >= voter.term)
 
 
@@ -127,17 +127,17 @@ class Rules:
         self.without = without
 
     def steps(self, state: State) -> Iterator[Step]:
-        """Every step from a state."""
-        for at, member in enumerate(state.members):
+        """Yield every possible step from `state`."""
+        for index, member in enumerate(state.members):
             if member.role != FOLLOWER:
-                yield f"{at + 1} crashes", changed(state, at, member._replace(role=FOLLOWER))
+                yield f"{index + 1} crashes", changed(state, index, member._replace(role=FOLLOWER))
             if state.disks_lost < self.disks:
-                lost = changed(state, at, Member(life=member.life + 1))
-                yield f"{at + 1} loses its disk", lost._replace(disks_lost=state.disks_lost + 1)
+                lost = changed(state, index, Member(life=member.life + 1))
+                yield f"{index + 1} loses its disk", lost._replace(disks_lost=state.disks_lost + 1)
             if member.term < self.terms:
-                yield from self.stand(state, at)
-            yield from self.elect(state, at)
-            yield from self.commit(state, at)
+                yield from self.stand(state, index)
+            yield from self.elect(state, index)
+            yield from self.commit(state, index)
         for message in state.messages:
             yield from self.receive(state, message)
 
@@ -147,12 +147,12 @@ class Rules:
         if me.role == LEADER or me.lost or (me.log is None and at != 0 and "all" not in self.without):
             return
         term = me.term + 1
-        asked = [
+        requests = [
             Message("ask", at, to, term, me.life if me.log is None else 0, me.log) for to in range(MEMBERS) if to != at
         ]
         yield (
             f"{at + 1} stands in term {term}",
-            changed(state, at, me._replace(term=term, vote=at, role=CANDIDATE), *asked),
+            changed(state, at, me._replace(term=term, vote=at, role=CANDIDATE), *requests),
         )
 
     def elect(self, state: State, at: int) -> Iterator[Step]:
@@ -162,10 +162,10 @@ class Rules:
             return
         founding = me.log is None
         votes = {
-            one.from_
-            for one in state.messages
-            if (one.kind, one.to, one.term) == ("vote", at, me.term)
-            and (not founding or one.life == me.life or "echo" in self.without)
+            message.from_
+            for message in state.messages
+            if (message.kind, message.to, message.term) == ("vote", at, me.term)
+            and (not founding or message.life == me.life or "echo" in self.without)
         }
         if len(votes) + 1 < (MEMBERS if founding and "all" not in self.without else MAJORITY):
             return
@@ -179,13 +179,15 @@ class Rules:
         if me.role != LEADER or me.log is None or me.log in state.committed:
             return
         stored = {
-            one.from_ for one in state.messages if (one.kind, one.to, one.term, one.log) == ("ack", at, me.term, me.log)
+            message.from_
+            for message in state.messages
+            if (message.kind, message.to, message.term, message.log) == ("ack", at, me.term, me.log)
         }
         if len(stored) + 1 >= MAJORITY:
             yield f"{at + 1} commits", state._replace(committed=state.committed | {me.log})
 
     def receive(self, state: State, message: Message) -> Iterator[Step]:
-        """One message arrives."""
+        """Deliver one message."""
         me = state.members[message.to]
         after = state
         if message.kind == "ask":
@@ -216,7 +218,7 @@ class Rules:
         return not (me.blank or me.lost) or "blank" in self.without
 
     def ask(self, state: State, me: Member, message: Message) -> State:
-        """Raft's usual voting rule, for members that take part."""
+        """Handle a vote request by Raft's usual rule, if the member may take part."""
         at, from_ = message.to, message.from_
         if not self.takes_part(me):
             return changed(state, at, me._replace(lost=True, role=FOLLOWER))
@@ -243,14 +245,14 @@ class Rules:
 
 
 def last_of(steps: Iterator[Step], otherwise: State) -> State:
-    """The state after the last of these steps."""
+    """Return the state after the last step, or `otherwise` if there are no steps."""
     for _, after in steps:
         otherwise = after
     return otherwise
 
 
 def recovers(state: State) -> bool:
-    """Whether a leader commits if nothing more goes wrong: members stand in turn, and all messages arrive."""
+    """Whether a leader commits if there are no more faults: members campaign in turn, and all messages arrive."""
     calm = Rules(terms=1 << 30, disks=0, without=frozenset())
     highest = max(member.term for member in state.members)
     state = State(tuple(member._replace(role=FOLLOWER) for member in state.members))
@@ -281,12 +283,12 @@ def broken_by(before: State, after: State) -> str:
 
 def told(before: dict[State, tuple[State, str] | None], state: State) -> tuple[str, ...]:
     """Return the trace that leads to a state."""
-    way = []
+    trace = []
     step = before[state]
     while step is not None:
-        way.append(step[1])
+        trace.append(step[1])
         step = before[step[0]]
-    return tuple(reversed(way))
+    return tuple(reversed(trace))
 
 
 def explore(*, start: str = "nothing", terms: int = 2, disks: int = 1, without: str = "") -> Found:
@@ -295,14 +297,14 @@ def explore(*, start: str = "nothing", terms: int = 2, disks: int = 1, without: 
     first = BEGINNINGS[start]
     before: dict[State, tuple[State, str] | None] = {first: None}
     calm: dict[tuple[Member, ...], bool] = {}
-    edge = [first]
-    while edge:
-        following = []
-        for state in edge:
-            for what, after in rules.steps(state):
+    frontier = [first]
+    while frontier:
+        next_frontier = []
+        for state in frontier:
+            for action, after in rules.steps(state):
                 if after in before:
                     continue
-                before[after] = (state, what)
+                before[after] = (state, action)
                 broken = broken_by(state, after)
                 if not broken and not without:
                     if after.members not in calm:
@@ -310,8 +312,8 @@ def explore(*, start: str = "nothing", terms: int = 2, disks: int = 1, without: 
                     broken = "" if calm[after.members] else "stuck"
                 if broken:
                     return Found(len(before), broken, told(before, after))
-                following.append(after)
-        edge = following
+                next_frontier.append(after)
+        frontier = next_frontier
     return Found(len(before), "", ())
 
 
@@ -324,17 +326,17 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m tenure.sim.founding", description=__doc__)
     parser.add_argument("--terms", type=int, default=2, help="how far terms may rise, with every rule")
     parser.add_argument("--disks", type=int, default=1, help="how many disks may be lost")
-    chosen = parser.parse_args(arguments)
-    good = True
+    options = parser.parse_args(arguments)
+    as_expected = True
     for start in BEGINNINGS:
-        found = explore(start=start, terms=chosen.terms, disks=chosen.disks)
-        good &= not found.broken
-        show(f"every rule, from {start}", found)
+        result = explore(start=start, terms=options.terms, disks=options.disks)
+        as_expected &= not result.broken
+        show(f"every rule, from {start}", result)
     for name, (start, terms) in SEARCHES.items():
-        found = explore(start=start, terms=terms, disks=chosen.disks, without=name)
-        good &= bool(found.broken)
-        show(f"without {name!r}, from {start}", found)
-    return 0 if good else 1
+        result = explore(start=start, terms=terms, disks=options.disks, without=name)
+        as_expected &= bool(result.broken)
+        show(f"without {name!r}, from {start}", result)
+    return 0 if as_expected else 1
 
 
 def show(what: str, found: Found) -> None:

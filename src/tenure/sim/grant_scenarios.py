@@ -1,4 +1,4 @@
-"""One simulation scenario for each hazard of grants, designed to fail when that hazard's guard is missing."""
+"""One simulation scenario per grant hazard, designed to fail when that hazard's guard is missing."""
 
 from __future__ import annotations
 
@@ -133,7 +133,7 @@ GRANT_SCENARIOS: dict[str, Scenario] = {
     ),
 }
 
-# H48, which no guard covers: a hypervisor stops a holder's clock while its process runs on, cut off from the others.
+# H48, which no guard covers: a hypervisor stops an isolated holder's clock while its process keeps running.
 FROZEN_HOLDER = replace(
     PROFILES["calm"],
     grants_wanted_ns=10 * S,

@@ -196,7 +196,7 @@ class Row:
         return not self.found_with and self.seed > 0 and (self.history_seed > 0 or not self.history_wanted)
 
     def as_json(self) -> dict[str, object]:
-        """The fields, and whether the row is as expected."""
+        """Return the fields and `as_expected` as JSON-compatible data."""
         return {**dataclasses.asdict(self), "seconds": round(self.seconds, 3), "as_expected": self.as_expected}
 
 
@@ -204,16 +204,16 @@ def first_seed(scenario: Scenario, name: str, *, invariants: bool) -> tuple[int,
     """Return the first seed that fails as expected without the guard, and what it breaks; 0 if none does."""
     for seed in range(1, scenario.seeds + 1):
         report = scenario.play(name, seed, guarded=False, invariants=invariants)
-        for found in report.violations:
-            if isinstance(found, StaleHistory) and not invariants:
-                return seed, str(found)
-            if isinstance(found, InvariantViolation) and found.what in scenario.breaks:
-                return seed, found.what
+        for violation in report.violations:
+            if isinstance(violation, StaleHistory) and not invariants:
+                return seed, str(violation)
+            if isinstance(violation, InvariantViolation) and violation.what in scenario.breaks:
+                return seed, violation.what
     return 0, ""
 
 
 def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
-    """Compute one row. H09 and H48 are reversed: the checker must report what no guard can prevent."""
+    """Compute one row. H09 and H48 have no guard, so for them the checker must detect the failure."""
     begun = time.perf_counter()
     if name in HAZARDS:
         elsewhere = HAZARDS[name]
@@ -227,8 +227,8 @@ def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
         lease_reads += report.counters["lease_reads"] + report.counters["grant_reads"]
         if not report.ok and not found_with:
             found_with = report.explain()
-    history_seed, told = first_seed(scenario, name, invariants=False) if scenario.history else (0, "")
-    seed, breaks = first_seed(scenario, name, invariants=True) if scenario.breaks else (history_seed, told)
+    history_seed, history_violation = first_seed(scenario, name, invariants=False) if scenario.history else (0, "")
+    seed, breaks = first_seed(scenario, name, invariants=True) if scenario.breaks else (history_seed, history_violation)
     return Row(
         id=name,
         hazard=scenario.hazard,
@@ -251,8 +251,8 @@ def _check_frozen_clock(name: str, begun: float) -> Row:
         for seed in range(1, 11):
             report = Simulation(seed, profile, invariants=invariants).run(operations=10_000)
             if report.violations:
-                found = report.violations[0]
-                return seed, found.what if isinstance(found, InvariantViolation) else str(found)
+                violation = report.violations[0]
+                return seed, violation.what if isinstance(violation, InvariantViolation) else str(violation)
         return 0, ""
 
     seed, breaks = report_of(invariants=True)
@@ -271,7 +271,7 @@ def _check_frozen_clock(name: str, begun: float) -> Row:
 
 
 def names() -> list[str]:
-    """Every hazard that has a row, in order."""
+    """Return the ids of all hazards, sorted."""
     return sorted({*SCENARIOS, *HAZARDS, *BEYOND_GUARDS})
 
 
@@ -302,9 +302,9 @@ def render_row(row: Row) -> str:
     if row.world:
         lines.append(f"     world    {row.world}")
     if row.runs_with and row.id not in BEYOND_GUARDS:
-        found = row.found_with.split("\n")[0] if row.found_with else "nothing found"
+        result = row.found_with.split("\n")[0] if row.found_with else "nothing found"
         reads = f", {row.lease_reads_with} reads from memory" if row.lease_reads_with else ""
-        lines.append(f"     with     {found} in {row.runs_with} seeds{reads}")
+        lines.append(f"     with     {result} in {row.runs_with} seeds{reads}")
     if row.runs_with:
         broken = f"{row.breaks}, {after(row.seed)}" if row.seed else "NOTHING FOUND"
         history = f"; by the history alone {after(row.history_seed)}" if row.history_seed else ""
@@ -326,5 +326,5 @@ def summary(rows: Sequence[Row]) -> str:
 
 
 def render(rows: Sequence[Row]) -> str:
-    """The whole table."""
+    """Format the whole table."""
     return "\n".join([*map(render_row, rows), summary(rows)])

@@ -1,33 +1,32 @@
-"""Histories: what clients asked, what they were told, and when. Read and written as JSON lines.
+"""Histories of client requests, their results and their timing, read and written as JSON lines.
 
-A history is the evidence of a test: every client writes down each operation with the clock reading taken before the
-call and the one taken after the answer, all from one clock (of one machine, or of the simulator). The checker of
-`tenure.sim.linearizability` verifies it. One line is one operation, an object with these fields:
+Each client records every operation with a timestamp taken before the call and another taken after the reply. All
+timestamps must come from one clock (a machine's, or the simulator's). `tenure.sim.linearizability` checks the history.
+Each line is one operation, an object with these fields:
 
-    client    text or integer: the client's name
+    client    string or integer: the client's name
     op        "set", "get", "incr", "cas" or "del"
-    key       text
-    value     what was asked for (below); null when there is nothing to say
-    out       what was answered (below)
-    call_ns   integer: before the request left
-    ret_ns    integer, not before call_ns: after the answer was in; null is allowed unless status is "ok"
-    status    "ok": answered. "fail": certainly without effect; the operation is left out of the judgement.
+    key       string
+    value     the argument (see below), or null if there is none
+    out       the result (see below)
+    call_ns   integer: a time before the request was sent
+    ret_ns    integer, at least call_ns: a time after the reply arrived; may be null unless status is "ok"
+    status    "ok": answered. "fail": definitely had no effect, so the checker ignores it.
               "unknown": it may take effect at any time after the call, or never; `out` and `ret_ns` are ignored.
 
     op      value                                       out (status "ok")
     set     the value written                           null or "OK"
-    get     null                                        the value, or null where the key does not exist
-    incr    the amount added, an integer; null is 1     the new integer, or "error": the value is no integer
-    cas     [expected, new]; expected null: absent      true (the value was expected and is now new) or false
+    get     null                                        the value, or null if the key does not exist
+    incr    the amount added, an integer; null is 1     the new integer, or "error" for a non-integer value
+    cas     [expected, new]; null expects no key        true if the value matched and was replaced, else false
     del     null                                        number of keys removed: 1 or 0
 
-A value is a text. An integer in its place stands for its decimal text, which is also what `incr` makes of it: a text is
-an integer exactly when it is the shortest decimal form of a signed 64-bit number. An increment of an absent key starts
-from 0. `value`, `out` and `ret_ns` may be left out where null is allowed.
+Values are strings, and an integer stands for its decimal form. `incr` treats a string as an integer exactly when it is
+the shortest decimal form of a signed 64-bit number. Incrementing a missing key starts from 0. `value`, `out` and
+`ret_ns` may be omitted where null is allowed.
 
-Functions here may be called from any thread; a `HistoryWriter` may be shared. Reading trusts nothing: lines are
-bounded, and whatever is not exactly the above raises `HistoryError` with the line. This module does not check
-linearizability.
+The functions here and `HistoryWriter` are thread-safe. Input is validated strictly: line length is limited, and any
+deviation from this format raises `HistoryError` with the line number. This module does not check linearizability.
 """
 
 from __future__ import annotations
@@ -67,7 +66,7 @@ Value: TypeAlias = Scalar | tuple[Scalar, Scalar]
 MAX_LINE_BYTES = 1 << 20
 MAX_OPERATIONS = 10_000_000
 INCR_ERROR = "error"
-"""What `incr` answers if the value is not an integer."""
+"""The result of `incr` when the value is not an integer."""
 
 INT64_MIN, INT64_MAX = -(1 << 63), (1 << 63) - 1
 FIELDS = frozenset({"client", "op", "key", "value", "out", "call_ns", "ret_ns", "status"})
@@ -172,10 +171,10 @@ def reject_constant(name: str) -> object:
 
 
 def without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(pairs)
-    if len(found) != len(pairs):
+    fields = dict(pairs)
+    if len(fields) != len(pairs):
         raise ValueError("a field is given twice")
-    return found
+    return fields
 
 
 DECODER = json.JSONDecoder(parse_constant=reject_constant, object_pairs_hook=without_repeats)
@@ -240,11 +239,11 @@ def dump_operation(operation: Operation) -> str:
 def read_history(
     source: str | os.PathLike[str] | IO[bytes], *, max_operations: int = MAX_OPERATIONS
 ) -> Iterator[Operation]:
-    """Yield the operations of a history file, in its order. Blank lines are skipped.
+    """Yield the operations in a history file, in order. Blank lines are skipped.
 
     Args:
-        source: a path, or a file that is open for reading bytes.
-        max_operations: the most operations that the file may have.
+        source: a path, or a file opened in binary mode.
+        max_operations: the maximum number of operations allowed.
 
     Raises:
         HistoryError: a line is not a valid operation, or there are too many.
@@ -284,7 +283,7 @@ def write_history(target: str | os.PathLike[str], operations: Iterable[Operation
 
     Args:
         target: the path of the file, which is overwritten.
-        operations: the operations, in the order of the file.
+        operations: the operations to write, in order.
 
     Raises:
         HistoryError: an operation is not valid.
@@ -306,18 +305,18 @@ class HistoryWriter:
         self._lock = threading.Lock()
 
     def write(self, operation: Operation) -> None:
-        """Append `operation`. Raises `HistoryError`, and writes nothing, if a reader would refuse it."""
+        """Append `operation`. If it is invalid, raise `HistoryError` and write nothing."""
         line = dump_operation(operation).encode() + b"\n"
         with self._lock:
             self._stream.write(line)
 
     def flush(self) -> None:
-        """Hand everything written so far to the operating system."""
+        """Flush buffered operations to the operating system."""
         with self._lock:
             self._stream.flush()
 
     def close(self) -> None:
-        """Flush and close; may be called again."""
+        """Flush and close the file. Idempotent."""
         with self._lock:
             self._stream.close()
 

@@ -36,12 +36,12 @@ class Failure:
         """Return the text of a scenario for the data-driven runner, where it fails until the bug is fixed.
 
         Args:
-            about: further lines for the scenario's opening comment.
-            workload: where the runner finds your own workload, as "module:name".
+            about: extra lines for the scenario's opening comment.
+            workload: the import path of your workload, as "module:name".
         """
-        found = outcome(Simulation.replay(self.schedule).run())
-        head = f"seed {self.seed}, shrunk from {self.decisions} decisions to {self.schedule.size}; {found}"
-        return render(self.schedule, about=[head, *about], expected=found, workload=workload)
+        result = outcome(Simulation.replay(self.schedule).run())
+        head = f"seed {self.seed}, shrunk from {self.decisions} decisions to {self.schedule.size}; {result}"
+        return render(self.schedule, about=[head, *about], expected=result, workload=workload)
 
 
 def make_small(report: SimulationReport, operations: int, *, max_seconds: float = 20.0) -> Failure:
@@ -55,9 +55,9 @@ def make_small(report: SimulationReport, operations: int, *, max_seconds: float 
         record=True,
         workload=schedule.workload,
     )
-    again = simulation.run(operations=operations)
-    whole = again.schedule
-    return Failure(report.seed, report, shrink(whole, max_seconds=max_seconds), whole.size)
+    rerun = simulation.run(operations=operations)
+    recorded = rerun.schedule
+    return Failure(report.seed, report, shrink(recorded, max_seconds=max_seconds), recorded.size)
 
 
 def hunt(
@@ -77,8 +77,8 @@ def hunt(
         profile: the simulated group, its clients and its faults.
         operations: the number of client operations in each run.
         guards_off: the names of safety mechanisms to switch off.
-        invariants: whether the simulator checks its invariants, besides the clients' history.
-        workload: your own state machine and its requests; None: the built-in ones.
+        invariants: whether to check invariants as well as the clients' history.
+        workload: your own state machine and requests, or None for the built-in ones.
         max_seconds: the time limit for shrinking.
 
     Returns:

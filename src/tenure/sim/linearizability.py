@@ -1,8 +1,8 @@
 """Checks whether a history is linearizable. This is the Python interface of the compiled checker.
 
-`check` turns keys and values into integers, hands all operations to the compiled checker in one buffer (the
-GIL is released during the search), and turns the answer back. It may be called from any thread and keeps nothing. A
-search that exceeds its bounds is UNDECIDED: never reported as linearizable.
+`check` encodes keys and values as integers, passes all operations to the compiled checker in one buffer, and decodes
+the result. It is thread-safe and stateless, and releases the GIL during the search. A search that exceeds its limits is
+reported as UNDECIDED, never as linearizable.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 __all__ = ["MAX_BYTES", "MAX_STEPS", "Report", "Verdict", "Violation", "check"]
 
 MAX_STEPS = 20_000_000
-"""The step limit per key. It counts events passed and configurations entered, beyond one pass without choices."""
+"""The step limit per key. Events and configurations visited count as steps, apart from one linear pass."""
 MAX_BYTES = 256 << 20
-"""Per key: memory for configurations already seen."""
+"""The memory limit per key for visited configurations."""
 
 KINDS: Final = {"set": 0, "get": 1, "incr": 2, "cas": 3, "del": 4}
 STATUSES: Final = {"ok": 0, "fail": 1, "unknown": 2}
@@ -33,7 +33,7 @@ NEIGHBOURS = 8
 
 
 class Verdict(enum.Enum):
-    """The result of a search. UNDECIDED: a limit was hit before an order was found or ruled out."""
+    """The result of a search. UNDECIDED means a limit was hit before an order was found or ruled out."""
 
     LINEARIZABLE = "linearizable"
     VIOLATION = "violation"
@@ -42,14 +42,14 @@ class Verdict(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """Why a key's history is not linearizable: `stuck` had to take effect before it returned, and cannot.
+    """Shows why a key's history is not linearizable: no valid order lets `stuck` take effect before it returned.
 
-    Other orders may fail at an earlier return; none gets past this one.
+    Other orders may fail earlier, but none gets past this operation.
     """
 
     key: str
     prefix: Sequence[Operation] = field(repr=False)
-    """The longest linearizable prefix, in an order that explains it. `unknown` operations in it did take effect."""
+    """The longest linearizable prefix, in a valid order. Any `unknown` operations in it took effect."""
     state: str
     """The key's value after the prefix, as JSON; null when the key does not exist."""
     stuck: Operation
@@ -59,17 +59,17 @@ class Violation:
     def render(self) -> str:
         """Describe the last operations that could be ordered and those that could not, with a timeline."""
         shown = list(self.prefix[-NEIGHBOURS:])
-        rest = [one for one in self.unplaced if one is self.stuck or one.status == "ok"]
-        rest += [one for one in self.unplaced if one.status != "ok"]
+        rest = [operation for operation in self.unplaced if operation is self.stuck or operation.status == "ok"]
+        rest += [operation for operation in self.unplaced if operation.status != "ok"]
         hidden = len(rest) - 2 * NEIGHBOURS
         rest = rest[: 2 * NEIGHBOURS]
         both = [*shown, *rest]
-        start = min(one.call_ns for one in both)
-        end = max(last_known(one) for one in both)
+        start = min(operation.call_ns for operation in both)
+        end = max(last_known(operation) for operation in both)
         span = max(end - start, 1)
-        names = [describe(one) for one in both]
+        names = [describe(operation) for operation in both]
         width = min(max(map(len, names)), 60)
-        clients = [short(one.client) for one in both]
+        clients = [short(operation.client) for operation in both]
         client_width = max(map(len, clients))
         lines = [
             f"key {json.dumps(self.key)} is not linearizable",
@@ -77,14 +77,14 @@ class Violation:
             f"and {describe(self.stuck)} of client {short(self.stuck.client)} cannot follow.",
             f"time 0 is {start} ns, the right edge is +{span} ns; ~ marks an operation that never returned",
         ]
-        for position, one in enumerate(both):
+        for position, operation in enumerate(both):
             if position == 0 and len(self.prefix) > len(shown):
                 lines.append(f"  ... {len(self.prefix) - len(shown)} earlier operations in order")
             mark = f"{len(self.prefix) - len(shown) + position + 1:>5}." if position < len(shown) else "     ?"
-            if one is self.stuck:
+            if operation is self.stuck:
                 mark = " STUCK"
             text = names[position] if len(names[position]) <= width else names[position][: width - 3] + "..."
-            lines.append(f"{mark} {clients[position]:<{client_width}} {text:<{width}} |{bar(one, start, span)}|")
+            lines.append(f"{mark} {clients[position]:<{client_width}} {text:<{width}} |{bar(operation, start, span)}|")
         if hidden > 0:
             lines.append(f"  ... {hidden} more operations that could not be placed")
         return "\n".join(lines)
@@ -92,7 +92,7 @@ class Violation:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """The result of checking a history, with its cost and its reasons."""
+    """The result of checking a history: the verdict, search statistics and any violation."""
 
     verdict: Verdict
     operations: int
@@ -107,7 +107,7 @@ class Report:
 
 
 class Interner:
-    """Encodes values as the checker's 64-bit words: an integer as twice its value, a text as an odd number."""
+    """Encodes values as the checker's 64-bit words: an integer as twice its value, a string as an odd number."""
 
     def __init__(self) -> None:
         self.words: dict[str | int | None, int] = {None: compiled.ABSENT}
@@ -115,8 +115,8 @@ class Interner:
         self.too_large: set[int] = set()
 
     def word(self, value: str | int | None) -> int:
-        found = self.words.get(value)
-        return self.add(value) if found is None else found
+        word = self.words.get(value)
+        return self.add(value) if word is None else word
 
     def add(self, value: str | int | None) -> int:
         number = integer_of(value) if type(value) is str else value
@@ -162,7 +162,7 @@ def check(history: Iterable[Operation], *, max_steps: int = MAX_STEPS, max_bytes
         max_bytes: the limit on the search's memory, with the same effect.
 
     Raises:
-        HistoryError: an operation is not valid. The error's `line` is its position, from 1.
+        HistoryError: an operation is not valid. The error's `line` is its 1-based position.
     """
     operations = list(history)
     interner = Interner()
@@ -188,41 +188,41 @@ def encode(operations: Sequence[Operation], interner: Interner, keys: dict[str, 
     word = interner.word
     counted: dict[int, int] = {}
     large: dict[int, int] = {}
-    for number, one in enumerate(operations, 1):
-        reason = complaint(one)
+    for number, operation in enumerate(operations, 1):
+        reason = complaint(operation)
         if reason is not None:
             raise HistoryError(reason, line=number)
-        key = keys.setdefault(one.key, len(keys))
-        answered = one.status == "ok"
+        key = keys.setdefault(operation.key, len(keys))
+        answered = operation.status == "ok"
         first = second = out = 0
-        if one.op == "get":
-            out = word(one.out) if answered else 0
-        elif one.op == "set":
-            first = word(one.value)  # type: ignore[arg-type]
-        elif one.op == "incr":
-            first = 1 if one.value is None else one.value  # type: ignore[assignment]
+        if operation.op == "get":
+            out = word(operation.out) if answered else 0
+        elif operation.op == "set":
+            first = word(operation.value)  # type: ignore[arg-type]
+        elif operation.op == "incr":
+            first = 1 if operation.value is None else operation.value  # type: ignore[assignment]
             if answered:
-                out = compiled.NOT_INTEGER if one.out == INCR_ERROR else word(one.out)
-            if one.status != "fail":
+                out = compiled.NOT_INTEGER if operation.out == INCR_ERROR else word(operation.out)
+            if operation.status != "fail":
                 counted[key] = counted.get(key, 0) + abs(first)
                 if out & 1 and out != compiled.NOT_INTEGER:
                     large[key] = number
-        elif one.op == "cas":
-            first, second = word(one.value[0]), word(one.value[1])  # type: ignore[index]
-            out = int(answered and one.out is True)
+        elif operation.op == "cas":
+            first, second = word(operation.value[0]), word(operation.value[1])  # type: ignore[index]
+            out = int(answered and operation.out is True)
         else:
-            out = one.out if answered else 0  # type: ignore[assignment]
-        if interner.too_large and one.op != "incr" and not interner.too_large.isdisjoint((first, second, out)):
+            out = operation.out if answered else 0  # type: ignore[assignment]
+        if interner.too_large and operation.op != "incr" and not interner.too_large.isdisjoint((first, second, out)):
             large.setdefault(key, number)
         records += (
             key,
-            KINDS[one.op],
+            KINDS[operation.op],
             first,
             second,
             out,
-            one.call_ns,
-            one.ret_ns if answered and one.ret_ns is not None else one.call_ns,
-            STATUSES[one.status],
+            operation.call_ns,
+            operation.ret_ns if answered and operation.ret_ns is not None else operation.call_ns,
+            STATUSES[operation.status],
         )
     refuse_large_counters(counted, large, records)
     return array("q", records)
@@ -234,16 +234,16 @@ def refuse_large_counters(counted: dict[int, int], large: dict[int, int], record
         raise HistoryError("a key that is counted holds an integer beyond 2^60 on either side", line=large[key])
     if not counted:
         return
-    most: dict[int, int] = {}
-    for at in range(0, len(records), 8):
-        key, kind = records[at], records[at + 1]
+    largest: dict[int, int] = {}
+    for offset in range(0, len(records), 8):
+        key, kind = records[offset], records[offset + 1]
         if key in counted and kind in (0, 3):
-            word = records[at + 2] if kind == 0 else records[at + 3]
+            word = records[offset + 2] if kind == 0 else records[offset + 3]
             if not word & 1:
-                most[key] = max(most.get(key, 0), abs(word // 2))
+                largest[key] = max(largest.get(key, 0), abs(word // 2))
     for key, total in counted.items():
-        if total + most.get(key, 0) >= compiled.INTEGER_BOUND:
-            first = next(at for at in range(0, len(records), 8) if records[at] == key)
+        if total + largest.get(key, 0) >= compiled.INTEGER_BOUND:
+            first = next(offset for offset in range(0, len(records), 8) if records[offset] == key)
             raise HistoryError("the increments of a key may sum up beyond 2^60", line=first // 8 + 1)
 
 
@@ -252,13 +252,13 @@ def explain(operations: Sequence[Operation], key: str, stuck: int, state: str, p
     end = operations[stuck].ret_ns
     assert end is not None
     unplaced = [
-        one
-        for number, one in enumerate(operations)
-        if one.key == key
+        operation
+        for number, operation in enumerate(operations)
+        if operation.key == key
         and number not in placed
         and number != stuck
-        and one.call_ns <= end
-        and (one.status == "ok" or (one.status == "unknown" and one.op != "get"))
+        and operation.call_ns <= end
+        and (operation.status == "ok" or (operation.status == "unknown" and operation.op != "get"))
     ]
     return Violation(
         key=key,

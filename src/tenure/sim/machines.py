@@ -9,7 +9,7 @@ Each member gets a new machine from `machine()` at every start, and applies what
 The simulator reports answers or states that differ between members, snapshots that restore a different state,
 exceptions, and histories that the sequential model cannot explain. Only the thread that runs the simulation calls the
 machines. A seed reproduces a run if the machine is deterministic. `requests` is called more than once per request, and
-must return the same each time.
+must return the same value each time.
 """
 
 from __future__ import annotations
@@ -53,13 +53,13 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """A read, fenced by the lease or by a quorum. `query` answers it."""
+    """A read request. The machine's `query` answers it after a lease or quorum check."""
 
     data: bytes
 
 
 Request: TypeAlias = Write | Read
-Machine: TypeAlias = StateMachine  # its name in the first release, when engines had a protocol of their own
+Machine: TypeAlias = StateMachine  # the name used in the first release
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,9 +87,10 @@ class Workload:
             `state_hash`, or by `digest` (which engines ignore), or else by the machine's fields.
         requests: returns a request, given a random generator and the request's number (1, 2, ...). The generator
             depends only on the seed and that number.
-        model: what a single copy would answer; it may raise `Refused`. Without one, the history is not checked.
-        digest_every: log entries between two comparisons of states.
-        max_steps: the steps after which the history checker gives up.
+        model: a sequential model of the correct answers, which may raise `Refused`. If None, the history is not
+            checked.
+        digest_every: the number of log entries between state comparisons.
+        max_steps: the history checker's step limit.
     """
 
     machine: Callable[[], StateMachine]
@@ -134,11 +135,11 @@ def state_of(value: object, depth: int = 0, other: Callable[[object], object] | 
     if isinstance(value, bytearray):
         return bytes(value)
     if isinstance(value, list | tuple | collections.deque):
-        return [type(value).__name__, *(state_of(one, depth + 1, other) for one in value)]
+        return [type(value).__name__, *(state_of(item, depth + 1, other) for item in value)]
     if isinstance(value, set | frozenset):
-        return ["set", *sorted((state_of(one, depth + 1, other) for one in value), key=repr)]
+        return ["set", *sorted((state_of(item, depth + 1, other) for item in value), key=repr)]
     if isinstance(value, dict):
-        pairs = [[state_of(key, depth + 1, other), state_of(one, depth + 1, other)] for key, one in value.items()]
+        pairs = [[state_of(key, depth + 1, other), state_of(item, depth + 1, other)] for key, item in value.items()]
         return ["dict", *sorted(pairs, key=lambda pair: repr(pair[0]))]
     fields = getattr(value, "__dict__", None)
     if fields is None or callable(value):
@@ -149,7 +150,7 @@ def state_of(value: object, depth: int = 0, other: Callable[[object], object] | 
 
 
 def can_be_asked(method: Any) -> bool:
-    """Whether `method` can be called without arguments. If not, it is the machine's own helper and no hook."""
+    """Whether `method` can be called without arguments. If not, it is an unrelated helper rather than a hook."""
     try:
         inspect.signature(method).bind()
     except (TypeError, ValueError):
@@ -187,12 +188,12 @@ class Bridge:
 
     def request(self, number: int) -> Request:
         """Return the request with this number."""
-        asked = self.workload.request(self.seed, number)
-        if not isinstance(asked, Write | Read):
-            raise TypeError(f"requests must return Write(...) or Read(...), not {asked!r}")
-        if isinstance(asked, Read) and not self.reads:
+        request = self.workload.request(self.seed, number)
+        if not isinstance(request, Write | Read):
+            raise TypeError(f"requests must return Write(...) or Read(...), not {request!r}")
+        if isinstance(request, Read) and not self.reads:
             raise TypeError("requests returned a Read, but the machine has no query method")
-        return asked
+        return request
 
     def digest(self, member: int) -> bytes:
         """Return the digest of a member's state."""
@@ -200,11 +201,11 @@ class Bridge:
         if machine.hashes:
             return machine.state_hash()
         if self.digests_itself:
-            said = machine.machine.digest()
-            return said if isinstance(said, bytes) else repr(said).encode()
+            digest = machine.machine.digest()
+            return digest if isinstance(digest, bytes) else repr(digest).encode()
         return hashlib.sha256(repr(state_of(machine.machine)).encode()).digest()
 
-    # ---- called by the compiled world
+    # ---- called by the compiled simulator
 
     def create(self, member: int) -> bool:
         """Create the machine of a starting member."""
@@ -232,7 +233,7 @@ class Bridge:
         """Return "read" or "write" for the request with this number. None stops the run."""
         try:
             return "read" if isinstance(self.request(number), Read) else "write"
-        except Exception as error:  # noqa: BLE001 - raised again by `Simulation.run`
+        except Exception as error:  # noqa: BLE001 - re-raised by `Simulation.run`
             self.failure = error
             return None
 
@@ -240,7 +241,7 @@ class Bridge:
         """Return the bytes of a write request. None stops the run."""
         try:
             return self.request(number).data
-        except Exception as error:  # noqa: BLE001 - raised again by `Simulation.run`
+        except Exception as error:  # noqa: BLE001 - re-raised by `Simulation.run`
             self.failure = error
             return None
 
@@ -253,7 +254,7 @@ class Bridge:
             act()
         except Broken as broken:
             self.failure = broken
-        except Exception as error:  # noqa: BLE001 - found, and reported as a violation
+        except Exception as error:  # noqa: BLE001 - reported as a violation
             detail = f"{type(error).__name__}: {error}"
             self.failure = Broken(RAISED, member, self.applied.get(member, 0), detail)
             self.failure.__cause__ = error
@@ -276,9 +277,11 @@ class Bridge:
 
     def _apply_chunk(self, member: int, chunk: list[tuple[int, int, int, bytes | None]]) -> None:
         machine = self.machines[member]
-        asked = [(Command(index, term, data), operation) for index, term, operation, data in chunk if data is not None]
-        for begin in range(0, len(asked), machine.max_batch):
-            batch = asked[begin : begin + machine.max_batch]
+        commands = [
+            (Command(index, term, data), operation) for index, term, operation, data in chunk if data is not None
+        ]
+        for begin in range(0, len(commands), machine.max_batch):
+            batch = commands[begin : begin + machine.max_batch]
             answers = machine.apply([command for command, _ in batch])
             for (command, operation), answer in zip(batch, answers, strict=True):
                 self._note(member, command.index, operation, comparable(answer))
@@ -315,14 +318,14 @@ class Bridge:
         machine.restore(pieces_of(framed[8:]))
         self.machines[member] = machine
         self.applied[member] = int.from_bytes(framed[:8], "little")
-        held = self.stored.get(hashlib.sha256(framed).digest())
+        expected = self.stored.get(hashlib.sha256(framed).digest())
         digest = self.digest(member)
-        if held is not None and held != digest:
+        if expected is not None and expected != digest:
             raise Broken(
-                RESTORED_DIFFERS, member, self.applied[member], f"{digest.hex()[:32]}; it was {held.hex()[:32]}"
+                RESTORED_DIFFERS, member, self.applied[member], f"{digest.hex()[:32]}; it was {expected.hex()[:32]}"
             )
 
-    # ---- at the end
+    # ---- final checks
 
     def judge(self, rows: Iterable[Sequence[Any]], at_ns: int) -> list[MachineViolation]:
         """Return the violations. Raises errors that are not the machine's fault."""
@@ -345,8 +348,8 @@ class Bridge:
         return [MachineViolation(at_ns, what, 0, 0, describe(stuck))]
 
     def asked(self, rows: Iterable[Sequence[Any]]) -> list[Asked]:
-        """Convert the history's rows for the checker of sequential models."""
-        found = []
+        """Convert the history's rows to the sequential checker's format."""
+        operations = []
         for operation, row in enumerate(rows, 1):
             client, op, _, number, _, _, call_ns, ret_ns, status, _, member = row
             if status == "fail":
@@ -357,7 +360,7 @@ class Bridge:
                 answer = self.read[operation] if op == "get" else self.answers[member, operation]
             elif op == "get":
                 continue
-            found.append(
+            operations.append(
                 Asked(
                     client=client,
                     data=request.data,
@@ -367,16 +370,16 @@ class Bridge:
                     place=(self.places.get(operation, 1 << 62), op == "get"),
                 )
             )
-        return found
+        return operations
 
 
 def pieces_of(data: bytes) -> Iterator[bytes]:
     """Split a snapshot into its length-prefixed pieces."""
-    at = 0
-    while at < len(data):
-        size = int.from_bytes(data[at : at + 8], "little")
-        yield data[at + 8 : at + 8 + size]
-        at += 8 + size
+    offset = 0
+    while offset < len(data):
+        size = int.from_bytes(data[offset : offset + 8], "little")
+        yield data[offset + 8 : offset + 8 + size]
+        offset += 8 + size
 
 
 class Refusing:
@@ -402,8 +405,8 @@ class Refusing:
 
 def describe(stuck: Stuck) -> str:
     """Describe an operation that cannot be explained."""
-    one = stuck.operation
+    operation = stuck.operation
     return (
-        f"client {one.client} asked {one.data!r} and was told {one.answer!r}, where a single copy would have said "
-        f"{stuck.expected!r}, after {stuck.explained} operations that can be explained"
+        f"client {operation.client} asked {operation.data!r} and was told {operation.answer!r}, where a single copy "
+        f"would have said {stuck.expected!r}, after {stuck.explained} operations that can be explained"
     )

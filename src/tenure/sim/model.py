@@ -1,9 +1,8 @@
-"""The explicit-state model: leases, grants, promises, transfers, restarts, membership. `python -m tenure.sim.model`.
+"""An explicit-state model of leases, grants, promises, transfers, restarts and membership changes.
 
-Every state of a small world is visited. With all guards on no invariant may fail in any of them; with one guard missing
-the invariant that it is there for must fail, and a shortest trace is printed. The rules are in
-`tenure._dev.proof.model_rules`; `docs/internals/model.md` says how to read them, what they abstract from, and what was
-found.
+`python -m tenure.sim.model` visits every state of a small world. With all guards on, no invariant may fail. With one
+guard off, the invariant it protects must fail, and a shortest trace is printed. The rules are in
+`tenure._dev.proof.model_rules`; `docs/internals/model.md` explains them, their abstractions, and the results.
 """
 
 from __future__ import annotations
@@ -56,16 +55,16 @@ class World:
     writes: int = UNLIMITED
     restarts: int = 0
     transfers: int = 0
-    changes: int = 0  # of membership; leaving a joint configuration is not counted
+    changes: int = 0  # membership changes, not counting leaving a joint configuration
     change_kinds: tuple[str, ...] = ()
-    step_downs: bool = False  # for any reason, with or without a release
-    late: bool = False  # extensions of a lease that are computed now and made later
+    step_downs: bool = False  # leaders may step down at any time, with or without releasing promises
+    late: bool = False  # lease extensions may be published some time after they are computed
     reader: bool = False  # model one read's three steps: begin, check the lease, load the applied index
-    bound_unsaved: bool = False  # at first no bound of promises is durable
+    bound_unsaved: bool = False  # no promise bound is durable at the start
     unread_clocks: bool = False  # a clock may be unreadable for a moment
     slow_apply: bool = False  # followers apply at any later time; otherwise as soon as they learn of a commit
     grants: int = 0  # how many grants leaders may give
-    only_learners_hold: bool = False  # only learners get grants; no election needs them, like one voter of five
+    only_learners_hold: bool = False  # only learners get grants; like one voter of five, no election needs them
 
 
 @dataclass(frozen=True)
@@ -79,7 +78,7 @@ class Gap:
 
 @dataclass(frozen=True)
 class Result:
-    """What a search found."""
+    """The result of a search."""
 
     world: World
     gaps: tuple[str, ...]
@@ -330,20 +329,20 @@ class _Progress:
 def _changed(world: World, changes: list[str]) -> World:
     """Return `world` with the changes of `--set` options, such as `restarts=2`."""
     kinds = {field.name: field.type for field in dataclasses.fields(World) if field.name != "idea"}
-    wanted: dict[str, object] = {}
+    values: dict[str, object] = {}
     for change in changes:
         name, _, value = change.partition("=")
         if name not in kinds:
             raise SystemExit(f"no such field of a world: {name}")
         if name == "change_kinds":
-            wanted[name] = tuple(filter(None, value.split(",")))
+            values[name] = tuple(filter(None, value.split(",")))
             if unknown := set(filter(None, value.split(","))) - set(CHANGES):
                 raise SystemExit(f"no such change: {', '.join(sorted(unknown))}; there are {', '.join(CHANGES)}")
         elif not value.isdecimal():
             raise SystemExit(f"{name} is a number")
         else:
-            wanted[name] = bool(int(value)) if kinds[name] == "bool" else int(value)
-    return dataclasses.replace(world, **wanted)  # type: ignore[arg-type]
+            values[name] = bool(int(value)) if kinds[name] == "bool" else int(value)
+    return dataclasses.replace(world, **values)  # type: ignore[arg-type]
 
 
 def _row(name: str, result: Result, outcome: str) -> str:
@@ -398,18 +397,20 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument(
         "--trace", action="store_true", help="print traces of violations, and the coverage of complete searches"
     )
-    chosen = parser.parse_args(arguments)
-    good = True
+    options = parser.parse_args(arguments)
+    as_expected = True
     begun = time.process_time()
-    if chosen.gap is None:
-        for name in chosen.world or (LONG_WORLDS if chosen.long else WORLDS):
-            good &= _with_guards(name, _changed(worlds[name], chosen.set), chosen.most_states, chosen.trace)
-    if chosen.gap is not None or (chosen.world is None and not chosen.long):
-        for name in chosen.gap or GAPS:
-            for world_name in chosen.world or [GAPS[name].world]:
-                good &= _without(name, _changed(worlds[world_name], chosen.set), chosen.most_states, chosen.trace)
-    print(f"{'as expected' if good else 'NOT AS EXPECTED'}, {time.process_time() - begun:.1f} s CPU in all")
-    return 0 if good else 1
+    if options.gap is None:
+        for name in options.world or (LONG_WORLDS if options.long else WORLDS):
+            as_expected &= _with_guards(name, _changed(worlds[name], options.set), options.most_states, options.trace)
+    if options.gap is not None or (options.world is None and not options.long):
+        for name in options.gap or GAPS:
+            for world_name in options.world or [GAPS[name].world]:
+                as_expected &= _without(
+                    name, _changed(worlds[world_name], options.set), options.most_states, options.trace
+                )
+    print(f"{'as expected' if as_expected else 'NOT AS EXPECTED'}, {time.process_time() - begun:.1f} s CPU in all")
+    return 0 if as_expected else 1
 
 
 if __name__ == "__main__":

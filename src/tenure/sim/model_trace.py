@@ -1,7 +1,7 @@
 """Formats traces of the lease model: each step as a sentence, followed by the members that it changed.
 
-Members are called A to D. An entry of a log is shown as its term; a change of membership as its term and the
-configuration that it brings about, `{voters}|{outgoing voters}`.
+Members are named A to D. A log entry is shown as its term. A membership change also shows the resulting configuration,
+`{voters}|{outgoing voters}`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ __all__ = ["MemberView", "StateView", "Trace", "told"]
 class MemberView(TypedDict):
     """A member in one state of a trace. Deadlines are given as the time left on its own clock.
 
-    An entry is its term; with a change of membership, also the masks of voters, outgoing voters and learners.
+    A log entry is a tuple of its term and, for a membership change, the masks of voters, outgoing voters and learners.
     """
 
     term: int
@@ -30,7 +30,7 @@ class MemberView(TypedDict):
     promise_holder: int  # the member to which the promise was made
     promise_term: int
     grant: int
-    given: list[int]  # by member, the time left of the grant that this member gave it
+    given: list[int]  # the time left on the grant given to each member
 
 
 class StateView(TypedDict):
@@ -79,14 +79,14 @@ def _member(i: int, m: MemberView) -> str:
 def _tick(code: int) -> str:
     fast = [_NAMES[i] for i in range(4) if code >> 2 * i & 3 == 1]
     still = [_NAMES[i] for i in range(4) if code >> 2 * i & 3 == 2]
-    told_fast = f"; fast: {', '.join(fast)}" if fast else ""
-    told_still = f"; missed by {', '.join(still)}" if still else ""
-    return f"time passes: 8 units, 7 on a slow clock, 9 on a fast one{told_fast}{told_still}"
+    fast_text = f"; fast: {', '.join(fast)}" if fast else ""
+    still_text = f"; missed by {', '.join(still)}" if still else ""
+    return f"time passes: 8 units, 7 on a slow clock, 9 on a fast one{fast_text}{still_text}"
 
 
 def _receive(a: str, term: int, count: int, promises: int) -> str:
-    what = f"the append of term {term} up to entry {count}" if count else f"a heartbeat of term {term}"
-    return f"{a} gets {what}" + (", promises, and replies" if promises else ", cannot read its clock, and replies")
+    message = f"the append of term {term} up to entry {count}" if count else f"a heartbeat of term {term}"
+    return f"{a} gets {message}" + (", promises, and replies" if promises else ", cannot read its clock, and replies")
 
 
 def _action(kind: str, numbers: tuple[int, int, int, int]) -> str:

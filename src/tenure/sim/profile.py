@@ -60,11 +60,11 @@ class Profile:
     founding: bool = False  # use the hosts' rules for founding and rejoining instead of etcd/raft's
     first_start_max_ns: int = 0  # members start one by one within this time
     spares: int = 0  # processes outside the initial configuration, which a change may add
-    joint_percent: int = 50  # changes of the membership by way of a joint configuration
+    joint_percent: int = 50  # membership changes that use a joint configuration
     least_voters: int = 1
     clients: int = 8
     readers: int = 3  # clients that only read, by lease, and stay with a member while it answers
-    keys: int = 3  # in use at a time; after `epoch_operations` operations, all clients move to fresh keys
+    keys: int = 3  # keys in use at a time; all clients move to fresh keys every `epoch_operations` operations
     epoch_operations: int = 600
     epoch_unknown: int = 20  # or after this many writes per key with unknown outcome; 0 = no limit
 
@@ -105,13 +105,13 @@ class Profile:
     snapshot_patience_ns: int = 1500 * MS  # a sender restarts the transfer after this long without progress
     apply_min_ns: int = 0
     apply_max_ns: int = 100 * US
-    pass_max_ns: int = 0  # how long a loop pass may last before its output leaves
+    pass_max_ns: int = 0  # the longest a loop iteration may take before its output is sent
 
     # clients
     client_delay_max_ns: int = 100 * US
-    client_timeout_ns: int = 800 * MS  # each operation draws its timeout between a quarter of this and this
+    client_timeout_ns: int = 800 * MS  # each operation's timeout is drawn from 25% to 100% of this
     think_max_ns: int = 10 * MS
-    writer_think_max_ns: int = 10 * MS  # of the clients that also write
+    writer_think_max_ns: int = 10 * MS  # for clients that also write
     refused_wait_ns: int = 20 * MS  # how long a refused client waits
     probe_percent: int = 0  # writes that try a member other than the one that acknowledged this client's last write
     request_hold_ppm: int = 0  # copies of writes that arrive up to `hold_max_ns` later
@@ -120,7 +120,7 @@ class Profile:
     max_attempts: int = 4
     sessions: bool = True  # without them a retried write may take effect twice
     read_percent: int = 50
-    lease_read_percent: int = 70  # of the other clients' reads; the rest asks for a ReadIndex round
+    lease_read_percent: int = 70  # share of non-readers' reads that use the lease; the rest use ReadIndex
     stray_percent: int = 20  # operations sent to any member rather than to the believed leader
     read_stall_ppm: int = 5_000  # lease reads whose reader sleeps between its check and its read
     read_stall_max_ns: int = 200 * MS
@@ -128,7 +128,7 @@ class Profile:
 
     # clocks
     clock_offset_max_ns: int = 1_000 * S
-    clock_rate_max_ppm: int = 100_000  # within r
+    clock_rate_max_ppm: int = 100_000  # must be within the bound r
 
     # faults
     partition_every_ns: int = 0
@@ -145,17 +145,17 @@ class Profile:
     late_extension_every_ns: int = 0
     slow_disk_every_ns: int = 0
     disk_failure_every_ns: int = 0
-    clock_jump_every_ns: int = 0  # forward
-    change_every_ns: int = 0  # of the membership
-    wipe_every_ns: int = 0  # a voter loses its disk, while one can be spared; drawn only with `founding`
+    clock_jump_every_ns: int = 0  # forward jumps
+    change_every_ns: int = 0  # membership changes
+    wipe_every_ns: int = 0  # a voter loses its disk, if the group can tolerate it; only with `founding`
     copy_every_ns: int = 0  # never drawn: only a scenario copies a member's directory
     put_back_every_ns: int = 0  # never drawn: only a scenario restarts a member from that copy
     replace_every_ns: int = 0  # an operator replaces a voter that lost its disk with a spare
     slow_link_every_ns: int = 0  # messages wait behind a large frame; links are chosen as for a partition
-    damage_every_ns: int = 0  # a voter's log loses its last entries, while one can be spared; only with `founding`
+    damage_every_ns: int = 0  # a voter's log loses its tail, if the group can tolerate it; only with `founding`
     fault_min_ns: int = 50 * MS
     fault_max_ns: int = 3 * S
-    pause_min_ns: int = 20 * MS  # of a pause, and of a clock that cannot be read
+    pause_min_ns: int = 20 * MS  # duration of a pause or clock failure
     pause_max_ns: int = 2 * S
     down_min_ns: int = 20 * MS
     down_max_ns: int = 2 * S
@@ -164,8 +164,8 @@ class Profile:
     isolate_percent: int = 60  # partitions that cut a member off; the others cut one link
     companion_percent: int = 0  # partitions that instead cut off a member together with one other
     pause_isolates_percent: int = 0  # pauses that start with messages waiting and end with the network cut
-    freeze_isolates: bool = False  # a member whose clock stops is cut off from the others for as long
-    transfer_cut_percent: int = 0  # transfers whose target becomes unreachable meanwhile
+    freeze_isolates: bool = False  # a member is also isolated while its clock is stopped
+    transfer_cut_percent: int = 0  # transfers during which the target becomes unreachable
     # A jump must fit in the margin that the actual rates leave: D (1 - (1-r)(1+x) / ((1+r)(1-x))), x = rate.
     clock_jump_max_ns: int = 0
     clock_jump_leader_max_ns: int = 5 * S  # a leader's clock may jump by any amount
@@ -181,7 +181,7 @@ class Profile:
     wall_step_max_ns: int = 0
 
     def compiled(self) -> dict[str, object]:
-        """The fields as the compiled simulator takes them."""
+        """Convert to the compiled simulator's form."""
         fields = dataclasses.asdict(self)
         every = [fields.pop(f"{fault}_every_ns") for fault in FAULTS]
         return {**fields, "every_ns": every}
@@ -339,8 +339,8 @@ _SWARM = Profile(
     snapshot_every=300,
     retry_percent=30,
 )
-# A leader is cut off with one companion, which goes on asking it for reads. Without leases and check-quorum, that
-# leader stays long after its successor was elected. The membership changes, so the companion may be any kind of member.
+# A leader is isolated with one companion, which keeps sending it reads. Without leases and check-quorum, it keeps
+# leading long after its successor was elected. The membership changes, so the companion may be any kind of member.
 _COMPANIONS = Profile(
     members=4,
     spares=1,
@@ -370,7 +370,7 @@ _COMPANIONS = Profile(
 
 
 def with_grants(profile: Profile, wanted_ns: int = 10 * S) -> Profile:
-    """Return the same world with readers on all members, which ask for grants.
+    """Return `profile` with readers on every member, so that followers request grants.
 
     A grant is shorter than a promise, and also depends on the leader's clock. So every clock may jump only a little.
     """
@@ -442,7 +442,7 @@ class _Luck:
         return choices[self.next() % len(choices)]
 
     def sometimes(self, percent: int, low: int, high: int) -> int:
-        """Return 0 or, with probability `percent`, a number between the bounds, more often a small one."""
+        """With probability `percent`, return a number in the range, biased towards `low`. Otherwise return 0."""
         if not self.hit(percent):
             return 0
         number = low
@@ -453,98 +453,98 @@ class _Luck:
 
 def _beginnings(seed: int, drawn: Profile) -> dict[str, object]:
     """Draw the founding and lost-disk settings from a separate random stream."""
-    luck = _Luck(seed ^ 0x9E3779B97F4A7C15)
-    if not luck.hit(75):
+    rng = _Luck(seed ^ 0x9E3779B97F4A7C15)
+    if not rng.hit(75):
         return {}
-    loses_disks = drawn.members >= 3 and luck.hit(60)
+    loses_disks = drawn.members >= 3 and rng.hit(60)
     return {
         "founding": True,
-        "first_start_max_ns": luck.sometimes(50, 50 * MS, 3 * S),
-        "wipe_every_ns": luck.between(1 * S, 6 * S) if loses_disks else 0,
-        "replace_every_ns": luck.between(100 * MS, 600 * MS) if loses_disks else 0,
+        "first_start_max_ns": rng.sometimes(50, 50 * MS, 3 * S),
+        "wipe_every_ns": rng.between(1 * S, 6 * S) if loses_disks else 0,
+        "replace_every_ns": rng.between(100 * MS, 600 * MS) if loses_disks else 0,
         "spares": 7 - drawn.members if loses_disks else drawn.spares,
     }
 
 
 def random_profile(seed: int) -> Profile:
     """Draw a profile from the seed: a subset of the faults, with random rates and strengths."""
-    luck = _Luck(seed)
-    jumps = luck.hit(20)
+    rng = _Luck(seed)
+    jumps = rng.hit(20)
     every = {
-        "partition": luck.sometimes(80, 800 * MS, 8 * S),
-        "pause": luck.sometimes(60, 1 * S, 10 * S),
-        "crash": luck.sometimes(70, 800 * MS, 10 * S),
-        "disk_stall": luck.sometimes(50, 2 * S, 12 * S),
-        "apply_stall": luck.sometimes(50, 1 * S, 10 * S),
-        "clock_failure": luck.sometimes(40, 2 * S, 12 * S),
-        "clock_rate": luck.sometimes(50, 1 * S, 10 * S),
-        "transfer": luck.sometimes(60, 300 * MS, 6 * S),
-        "step_down": luck.sometimes(40, 2 * S, 10 * S),
-        "forget": luck.sometimes(40, 500 * MS, 4 * S),
-        "late_extension": luck.sometimes(50, 50 * MS, 500 * MS),
-        "slow_disk": luck.sometimes(50, 1 * S, 8 * S),
-        "disk_failure": luck.sometimes(40, 3 * S, 15 * S),
-        "clock_jump": luck.between(300 * MS, 2 * S) if jumps else 0,
-        "change": luck.sometimes(75, 300 * MS, 4 * S),
+        "partition": rng.sometimes(80, 800 * MS, 8 * S),
+        "pause": rng.sometimes(60, 1 * S, 10 * S),
+        "crash": rng.sometimes(70, 800 * MS, 10 * S),
+        "disk_stall": rng.sometimes(50, 2 * S, 12 * S),
+        "apply_stall": rng.sometimes(50, 1 * S, 10 * S),
+        "clock_failure": rng.sometimes(40, 2 * S, 12 * S),
+        "clock_rate": rng.sometimes(50, 1 * S, 10 * S),
+        "transfer": rng.sometimes(60, 300 * MS, 6 * S),
+        "step_down": rng.sometimes(40, 2 * S, 10 * S),
+        "forget": rng.sometimes(40, 500 * MS, 4 * S),
+        "late_extension": rng.sometimes(50, 50 * MS, 500 * MS),
+        "slow_disk": rng.sometimes(50, 1 * S, 8 * S),
+        "disk_failure": rng.sometimes(40, 3 * S, 15 * S),
+        "clock_jump": rng.between(300 * MS, 2 * S) if jumps else 0,
+        "change": rng.sometimes(75, 300 * MS, 4 * S),
     }
-    members = luck.among((3, 3, 3, 3, 5, 5, 2, 4, 7, 1))
-    pre_vote, check_quorum = luck.hit(75), luck.hit(75)
+    members = rng.among((3, 3, 3, 3, 5, 5, 2, 4, 7, 1))
+    pre_vote, check_quorum = rng.hit(75), rng.hit(75)
     if not pre_vote and not check_quorum:
         every["change"] = 0  # the leader would never learn of a higher term that a re-added member brings
     drawn = Profile(
         members=members,
-        spares=luck.between(0, min(3, 7 - members)),
-        joint_percent=luck.between(0, 100),
-        least_voters=luck.between(1, 3),
-        clients=luck.between(4, 10),
-        readers=luck.between(1, 4),
-        keys=luck.between(1, 4),
+        spares=rng.between(0, min(3, 7 - members)),
+        joint_percent=rng.between(0, 100),
+        least_voters=rng.between(1, 3),
+        clients=rng.between(4, 10),
+        readers=rng.between(1, 4),
+        keys=rng.between(1, 4),
         pre_vote=pre_vote,
         check_quorum=check_quorum,
-        promise_ns=0 if luck.hit(5) else 990 * MS,
-        max_inflight_messages=luck.among((1, 4, 64, 256)),
-        delay_max_ns=luck.between(100 * US, 10 * MS),
-        drop_ppm=luck.sometimes(70, 1_000, 100_000),
-        duplicate_ppm=luck.sometimes(50, 1_000, 50_000),
-        hold_ppm=luck.sometimes(60, 500, 20_000),
-        hold_vote_percent=luck.sometimes(40, 5, 50),
-        hold_timeout_now_percent=luck.sometimes(50, 10, 80),
-        sync_max_ns=luck.between(100 * US, 10 * MS),
-        snapshot_every=luck.sometimes(70, 20, 1_000),
-        snapshot_trailing=luck.between(0, 50),
-        apply_max_ns=luck.sometimes(80, 50 * US, 10 * MS),
-        pass_max_ns=luck.sometimes(50, 10 * US, 1 * MS),
-        client_timeout_ns=luck.between(200 * MS, 1_200 * MS),
-        think_max_ns=luck.between(1 * MS, 8 * MS),
-        writer_think_max_ns=luck.between(2 * MS, 40 * MS),
+        promise_ns=0 if rng.hit(5) else 990 * MS,
+        max_inflight_messages=rng.among((1, 4, 64, 256)),
+        delay_max_ns=rng.between(100 * US, 10 * MS),
+        drop_ppm=rng.sometimes(70, 1_000, 100_000),
+        duplicate_ppm=rng.sometimes(50, 1_000, 50_000),
+        hold_ppm=rng.sometimes(60, 500, 20_000),
+        hold_vote_percent=rng.sometimes(40, 5, 50),
+        hold_timeout_now_percent=rng.sometimes(50, 10, 80),
+        sync_max_ns=rng.between(100 * US, 10 * MS),
+        snapshot_every=rng.sometimes(70, 20, 1_000),
+        snapshot_trailing=rng.between(0, 50),
+        apply_max_ns=rng.sometimes(80, 50 * US, 10 * MS),
+        pass_max_ns=rng.sometimes(50, 10 * US, 1 * MS),
+        client_timeout_ns=rng.between(200 * MS, 1_200 * MS),
+        think_max_ns=rng.between(1 * MS, 8 * MS),
+        writer_think_max_ns=rng.between(2 * MS, 40 * MS),
         refused_wait_ns=50 * MS,
-        reply_drop_ppm=luck.sometimes(50, 500, 50_000),
-        retry_percent=luck.sometimes(60, 20, 100),
-        read_percent=luck.between(20, 70),
-        stray_percent=luck.between(2, 30),
-        clock_rate_max_ppm=10_000 if jumps else luck.between(0, 124_000),
-        fault_max_ns=luck.between(500 * MS, 4 * S),
-        pause_max_ns=luck.between(500 * MS, 3 * S),
-        down_max_ns=luck.between(200 * MS, 3 * S),
-        leader_bias_percent=luck.among((50, 70, 0, -50)),
-        one_way_percent=luck.between(0, 80),
-        isolate_percent=luck.between(0, 100),
-        pause_isolates_percent=luck.sometimes(30, 20, 80),
-        transfer_cut_percent=luck.sometimes(60, 20, 80),
+        reply_drop_ppm=rng.sometimes(50, 500, 50_000),
+        retry_percent=rng.sometimes(60, 20, 100),
+        read_percent=rng.between(20, 70),
+        stray_percent=rng.between(2, 30),
+        clock_rate_max_ppm=10_000 if jumps else rng.between(0, 124_000),
+        fault_max_ns=rng.between(500 * MS, 4 * S),
+        pause_max_ns=rng.between(500 * MS, 3 * S),
+        down_max_ns=rng.between(200 * MS, 3 * S),
+        leader_bias_percent=rng.among((50, 70, 0, -50)),
+        one_way_percent=rng.between(0, 80),
+        isolate_percent=rng.between(0, 100),
+        pause_isolates_percent=rng.sometimes(30, 20, 80),
+        transfer_cut_percent=rng.sometimes(60, 20, 80),
         clock_jump_max_ns=190 * MS if jumps else 0,
         **{f"{fault}_every_ns": interval for fault, interval in every.items()},  # type: ignore[arg-type]
     )
     drawn = dataclasses.replace(drawn, **_beginnings(seed, drawn))  # type: ignore[arg-type]
-    if not luck.hit(30):
+    if not rng.hit(30):
         return drawn
-    # Leaders are cut off until their lease has run out, with readers that stay to the end.
+    # Isolate leaders until their leases expire, while their readers stay with them.
     return dataclasses.replace(
         drawn,
         readers=4,
-        think_max_ns=luck.between(2 * MS, 8 * MS),
-        partition_every_ns=luck.between(1 * S, 2 * S),
+        think_max_ns=rng.between(2 * MS, 8 * MS),
+        partition_every_ns=rng.between(1 * S, 2 * S),
         fault_min_ns=900 * MS,
-        fault_max_ns=luck.between(2 * S, 4 * S),
+        fault_max_ns=rng.between(2 * S, 4 * S),
         leader_bias_percent=90,
         isolate_percent=95,
         one_way_percent=20,

@@ -52,9 +52,9 @@ class Scenario:
 
         Args:
             name: the guard that the scenario tests.
-            seed: determines the run.
+            seed: the random seed.
             guarded: whether that guard is switched on.
-            invariants: whether the simulator checks its invariants, besides the clients' history.
+            invariants: whether to check invariants as well as the clients' history.
         """
         profile, off = self.profile, set[str]()
         if not guarded:

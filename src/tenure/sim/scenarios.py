@@ -414,7 +414,7 @@ SCENARIOS: dict[str, Scenario] = {
     ),
 }
 
-# Wall clocks that are seldom right. Only a rebooted machine has to rely on them.
+# Wall clocks that are usually wrong. Only a rebooted machine has to rely on them.
 STEPPING_CLOCKS = dataclasses.replace(
     PROFILES["handover"],
     store=True,
@@ -502,8 +502,8 @@ SCENARIOS |= {
 }
 SCENARIOS |= GRANT_SCENARIOS
 
-# H09, which no guard covers: a hypervisor stops the leader's clock while its process runs on, cut off from the others.
-# The checker has to report the stale read; that shows that the checker works.
+# H09, which no guard covers: a hypervisor stops an isolated leader's clock while its process keeps running. The checker
+# must report the stale read, which shows that it works.
 FROZEN_LEADER = dataclasses.replace(
     _OPEN,
     partition_every_ns=0,
@@ -514,7 +514,7 @@ FROZEN_LEADER = dataclasses.replace(
     fault_max_ns=5 * S,
 )
 
-# Also beyond any guard: a follower's clock jumps further than the bound on clock rates allows.
+# No guard covers this either: a follower's clock jumps further than the clock rate bound allows.
 JUMPING_FOLLOWER = dataclasses.replace(
     _OPEN,
     clock_rate_max_ppm=10_000,

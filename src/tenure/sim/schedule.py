@@ -6,7 +6,7 @@ duration of a sync or a message, follow from the seed. They come from separate s
 not change the others. Faults can also be scripted: `Simulation(..., faults=[...])` injects exactly those, while the
 clients' calls are drawn as usual.
 
-Members count from 1. Times are true time in nanoseconds, and the world begins at `START_NS`.
+Members are numbered from 1. Times are true simulated time in nanoseconds, starting at `START_NS`.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class Fault:
     - `rate_ppm` and `reading_ns` describe the clock from now on, or after a reboot. If `reading_ns` is 0, the machine
       is not rebooted.
 
-    Use `Fault.membership` to build a change of the membership.
+    Use `Fault.membership` to build a membership change.
     """
 
     kind: str
@@ -76,8 +76,8 @@ class Fault:
 
         Args:
             at_ns: the simulated time of the request.
-            member: the id of the member that is asked, which should be the leader.
-            *changes: such as "add 4", "add-learner 4" or "remove 2". Without any, the group leaves a joint
+            member: the id of the member that gets the request, which should be the leader.
+            *changes: steps such as "add 4", "add-learner 4" or "remove 2". With none, the group leaves its joint
                 configuration.
             transition: how the group passes through a joint configuration: "auto", "implicit" or "explicit".
         """
@@ -90,12 +90,12 @@ class Fault:
 
     @property
     def changes(self) -> tuple[str, ...]:
-        """The parts of a membership change."""
-        found, left = [], self.value
-        while left:
-            found.append(f"{CHANGES[(left >> 4 & 15) - 1]} {left & 15}")
-            left >>= 8
-        return tuple(found)
+        """The steps of a membership change."""
+        steps, remaining = [], self.value
+        while remaining:
+            steps.append(f"{CHANGES[(remaining >> 4 & 15) - 1]} {remaining & 15}")
+            remaining >>= 8
+        return tuple(steps)
 
     @property
     def transition(self) -> str:
@@ -115,7 +115,7 @@ class Fault:
 
     @classmethod
     def of(cls, record: Record) -> Fault:
-        """Return the fault that a `record` of the compiled simulator describes."""
+        """Build a fault from the compiled simulator's `record`."""
         fields: dict[str, Any] = dict(record)
         fields["kind"] = FAULTS[record["kind"]]
         fields["member"] += 1
@@ -169,9 +169,10 @@ class Call:
         return cls(**fields)
 
     def __str__(self) -> str:
-        asked = "" if self.kind in ("get", "del") else f" {self.value}"
+        argument = "" if self.kind in ("get", "del") else f" {self.value}"
         text = (
-            f"{milliseconds(self.at_ns - START_NS)}: client {self.client} asks member {self.target}: {self.kind}{asked}"
+            f"{milliseconds(self.at_ns - START_NS)}: client {self.client} asks member {self.target}: "
+            f"{self.kind}{argument}"
         )
         return f"{text} of key {self.key}" + (f" by {self.via}" if self.kind == "get" else "")
 
@@ -212,13 +213,15 @@ class Fate:
 
     def __str__(self) -> str:
         names = {DROPPED: "dropped", DUPLICATED: "duplicated", HELD: f"held back for {milliseconds(self.held_ns)}"}
-        what = " and ".join(name for bit, name in names.items() if self.what & bit)
-        return f"{milliseconds(self.at_ns - START_NS)}: the next {self.type} from {self.from_} to {self.to} is {what}"
+        effects = " and ".join(name for bit, name in names.items() if self.what & bit)
+        return (
+            f"{milliseconds(self.at_ns - START_NS)}: the next {self.type} from {self.from_} to {self.to} is {effects}"
+        )
 
 
 @dataclass(frozen=True, kw_only=True)
 class Schedule:
-    """A run that can be played again."""
+    """A recorded run that can be replayed."""
 
     seed: int
     profile: Profile
@@ -236,7 +239,7 @@ class Schedule:
 
     @property
     def size(self) -> int:
-        """The number of decisions: faults, calls and fates of messages."""
+        """The number of recorded decisions: faults, client calls and message faults."""
         return len(self.faults) + len(self.calls) + len(self.fates)
 
     def dump(self) -> str:
@@ -247,7 +250,7 @@ class Schedule:
 
     @classmethod
     def load(cls, text: str) -> Schedule:
-        """Return the schedule in `text`, which `dump` has produced."""
+        """Parse a schedule from `text`, the output of `dump`."""
         fields: dict[str, Any] = json.loads(text)
         return cls(
             seed=fields["seed"],
@@ -255,13 +258,13 @@ class Schedule:
             guards_off=tuple(fields["guards_off"]),
             invariants=fields["invariants"],
             end_ns=fields["end_ns"],
-            faults=tuple(Fault(**one) for one in fields["faults"]),
-            calls=tuple(Call(**one) for one in fields["calls"]),
-            fates=tuple(Fate(**one) for one in fields["fates"]),
+            faults=tuple(Fault(**record) for record in fields["faults"]),
+            calls=tuple(Call(**record) for record in fields["calls"]),
+            fates=tuple(Fate(**record) for record in fields["fates"]),
         )
 
     def describe(self) -> str:
-        """The decisions in the order of their times."""
+        """List the decisions in chronological order, as text."""
         timed: list[Fault | Call | Fate] = [*self.faults, *self.calls, *self.fates]
         timed.sort(key=lambda one: one.at_ns)
         head = f"{self.profile.members} members, {milliseconds(self.end_ns - START_NS)}, seed {self.seed}"
@@ -271,9 +274,9 @@ class Schedule:
     def _line(self, one: Fault | Call | Fate) -> str:
         if self.workload is None or not isinstance(one, Call):
             return str(one)
-        asked = self.workload.request(self.seed, one.id)
-        who = f"{milliseconds(one.at_ns - START_NS)}: client {one.client} asks member {one.target}"
-        return f"{who}: {asked}" + (f" by {one.via}" if one.kind == "get" else "")
+        request = self.workload.request(self.seed, one.id)
+        heading = f"{milliseconds(one.at_ns - START_NS)}: client {one.client} asks member {one.target}"
+        return f"{heading}: {request}" + (f" by {one.via}" if one.kind == "get" else "")
 
 
 def _all(decisions: Iterable[Fault | Call | Fate]) -> list[Record]:

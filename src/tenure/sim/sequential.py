@@ -22,9 +22,10 @@ __all__ = ["Asked", "SequentialModel", "Stuck", "explain_history"]
 
 
 class SequentialModel(Protocol):
-    """Models a single copy. An optional `partition(data) -> Hashable` names the part of the state that a request uses.
+    """A sequential specification that gives the correct answer to each request.
 
-    Parts are then checked separately, which is much faster. Each request must use only one part.
+    An optional method `partition(data) -> Hashable` names the part of the state that a request uses. Parts are then
+    checked separately, which is much faster. Each request must use only one part.
     """
 
     def initial(self) -> Hashable:
@@ -32,7 +33,7 @@ class SequentialModel(Protocol):
         ...
 
     def step(self, state: Any, data: bytes) -> tuple[Hashable, bytes | None]:
-        """Return the state after the request `data` was applied to `state`, and the request's answer."""
+        """Apply the request `data` to `state`, and return the new state and the answer."""
         ...
 
 
@@ -56,7 +57,7 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class Stuck:
-    """No order explains `operation`. After the `explained` operations of the best order, the model says `expected`."""
+    """No valid order includes `operation`. The best has `explained` operations, and then predicts `expected`."""
 
     operation: Asked
     expected: bytes | None
@@ -68,8 +69,8 @@ def explain_history(asked: Iterable[Asked], model: SequentialModel, max_steps: i
     """Return None if the model explains the history, else where the search got stuck."""
     parts: dict[Hashable, list[Asked]] = {}
     partition = getattr(model, "partition", None)
-    for one in asked:
-        parts.setdefault(partition(one.data) if partition else None, []).append(one)
+    for operation in asked:
+        parts.setdefault(partition(operation.data) if partition else None, []).append(operation)
     undecided = None
     for part in parts.values():
         stuck = Search(part, model).run(max_steps)
@@ -86,74 +87,78 @@ class Search:
         self.operations = operations
         self.model = model
         size = len(operations)
-        events = [(one.call_ns, 0, at) for at, one in enumerate(operations)]
-        events += [(one.ret_ns, 1, at) for at, one in enumerate(operations) if one.ret_ns is not None]
+        events = [(operation.call_ns, 0, index) for index, operation in enumerate(operations)]
+        events += [
+            (operation.ret_ns, 1, index) for index, operation in enumerate(operations) if operation.ret_ns is not None
+        ]
         events.sort()
-        # Positions: `at` is the call of operation `at`, `size + at` its return, the last one is the head.
+        # Node `index` is that operation's call, node `size + index` is its return, and the last node is the head.
         self.head = 2 * size
         self.after = [self.head] * (2 * size + 1)
         self.before = [self.head] * (2 * size + 1)
         last = self.head
-        for _, is_return, at in events:
-            here = at + size * is_return
-            self.after[last], self.before[here] = here, last
-            last = here
+        for _, is_return, index in events:
+            node = index + size * is_return
+            self.after[last], self.before[node] = node, last
+            last = node
         self.after[last], self.before[self.head] = self.head, last
         self.taken = bytearray(size + 1)
         self.taken[size] = True  # stands for "no earlier request"
         self.earlier = self.earlier_requests()
 
     def earlier_requests(self) -> list[int]:
-        """For each operation, the last answered one that its client sent before it, or the operation count if none."""
+        """Map each operation to its client's previous answered one, or to the operation count if there is none."""
         size = len(self.operations)
         earlier = [size] * size
         last: dict[int, int] = {}
-        turns = sorted((one.turn, at) for at, one in enumerate(self.operations) if one.turn is not None)
-        for _, at in turns:
-            one = self.operations[at]
-            earlier[at] = last.get(one.client, size)
-            if one.ret_ns is not None:
-                last[one.client] = at
+        turns = sorted(
+            (operation.turn, index) for index, operation in enumerate(self.operations) if operation.turn is not None
+        )
+        for _, index in turns:
+            operation = self.operations[index]
+            earlier[index] = last.get(operation.client, size)
+            if operation.ret_ns is not None:
+                last[operation.client] = index
         return earlier
 
     def take(self, at: int) -> None:
         """Append an operation to the order and unlink it from the list."""
         self.taken[at] = True
         size = len(self.operations)
-        for here in (at, size + at) if self.operations[at].ret_ns is not None else (at,):
-            self.after[self.before[here]] = self.after[here]
-            self.before[self.after[here]] = self.before[here]
+        for node in (at, size + at) if self.operations[at].ret_ns is not None else (at,):
+            self.after[self.before[node]] = self.after[node]
+            self.before[self.after[node]] = self.before[node]
 
     def put_back(self, at: int) -> None:
         """Undo the last `take`."""
         self.taken[at] = False
         size = len(self.operations)
-        for here in (size + at, at) if self.operations[at].ret_ns is not None else (at,):
-            self.after[self.before[here]] = here
-            self.before[self.after[here]] = here
+        for node in (size + at, at) if self.operations[at].ret_ns is not None else (at,):
+            self.after[self.before[node]] = node
+            self.before[self.after[node]] = node
 
     def candidates(self) -> list[int]:
         """Return the operations that may come next: those called before the first return, in each client's order."""
-        found = []
-        here = self.after[self.head]
-        while here < len(self.operations):
-            if self.taken[self.earlier[here]]:
-                found.append(here)
-            here = self.after[here]
-        found.sort(key=lambda at: self.operations[at].place)
-        return found
+        indexes = []
+        node = self.after[self.head]
+        while node < len(self.operations):
+            if self.taken[self.earlier[node]]:
+                indexes.append(node)
+            node = self.after[node]
+        indexes.sort(key=lambda at: self.operations[at].place)
+        return indexes
 
     def first_return(self) -> int:
-        """The operation that must be explained next."""
-        here = self.after[self.head]
-        while here < len(self.operations):
-            here = self.after[here]
-        return here - len(self.operations)
+        """Return the remaining operation that returned first."""
+        node = self.after[self.head]
+        while node < len(self.operations):
+            node = self.after[node]
+        return node - len(self.operations)
 
     def run(self, max_steps: int) -> Stuck | None:
         """Search for an order. Returns None if one exists, else where the search got stuck."""
         operations, model = self.operations, self.model
-        open_ = sum(one.ret_ns is not None for one in operations)
+        open_ = sum(operation.ret_ns is not None for operation in operations)
         state: Any = model.initial()
         done, steps, best = 0, 0, -1
         stuck: Stuck | None = None
@@ -161,20 +166,20 @@ class Search:
         stack: list[tuple[int, Any, Iterator[int]]] = []
         choices = iter(self.candidates())
         while open_:
-            for at in choices:
-                one = operations[at]
+            for index in choices:
+                operation = operations[index]
                 steps += 1
-                after, answer = model.step(state, one.data)
-                if one.ret_ns is not None and answer != one.answer:
+                after, answer = model.step(state, operation.data)
+                if operation.ret_ns is not None and answer != operation.answer:
                     continue
-                mark = (done | 1 << at, after)
+                mark = (done | 1 << index, after)
                 if mark in seen:
                     continue
                 seen.add(mark)
-                stack.append((at, state, choices))
-                self.take(at)
+                stack.append((index, state, choices))
+                self.take(index)
                 state, done = after, mark[0]
-                open_ -= one.ret_ns is not None
+                open_ -= operation.ret_ns is not None
                 choices = iter(self.candidates())
                 break
             else:
@@ -185,8 +190,8 @@ class Search:
                     return Stuck(stuck.operation, stuck.expected, stuck.explained, gave_up=True)
                 if not stack:
                     return stuck
-                at, state, choices = stack.pop()
-                self.put_back(at)
-                done &= ~(1 << at)
-                open_ += operations[at].ret_ns is not None
+                index, state, choices = stack.pop()
+                self.put_back(index)
+                done &= ~(1 << index)
+                open_ += operations[index].ret_ns is not None
         return None

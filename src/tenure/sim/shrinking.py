@@ -61,10 +61,10 @@ _PLAIN: tuple[dict[str, int], ...] = (
 
 def signature(report: SimulationReport) -> str:
     """Return the kind of failure that a shrunk run must reproduce; empty if the run passed."""
-    for found in report.violations:
-        if isinstance(found, StaleHistory):
+    for violation in report.violations:
+        if isinstance(violation, StaleHistory):
             return UNEXPLAINED
-        return LEASE_SAFETY if found.what in _UNSAFE else found.what
+        return LEASE_SAFETY if violation.what in _UNSAFE else violation.what
     return ""
 
 
@@ -75,13 +75,13 @@ def minimize(parts: Sequence[T], fails: Callable[[list[T]], bool]) -> list[T]:
         return []
     size = len(kept) // 2
     while size >= 1:
-        at = 0
-        while at < len(kept):
-            rest = kept[:at] + kept[at + size :]
+        start = 0
+        while start < len(kept):
+            rest = kept[:start] + kept[start + size :]
             if len(rest) < len(kept) and rest and fails(rest):
                 kept = rest
             else:
-                at += size
+                start += size
         size //= 2
     return kept
 
@@ -104,7 +104,7 @@ class Shrinking:
 
     @property
     def exhausted(self) -> bool:
-        """Out of runs or out of time."""
+        """Whether the run limit or time limit has been reached."""
         return self.runs >= self.max_runs or time.monotonic() > self.deadline
 
     def attempt(self, schedule: Schedule) -> bool:
@@ -115,11 +115,11 @@ class Shrinking:
         if beyond(schedule):
             return False
         report = Simulation.replay(schedule).run()
-        found = signature(report)
-        if found != self.wanted:
-            if self.wanted != UNDECIDED or found != UNEXPLAINED:
+        failure = signature(report)
+        if failure != self.wanted:
+            if self.wanted != UNDECIDED or failure != UNEXPLAINED:
                 return False
-            self.wanted = found  # the smaller history let the checker finish
+            self.wanted = failure  # the smaller history let the checker finish
         if self.guarded and signature(Simulation.replay(dataclasses.replace(schedule, guards_off=())).run()):
             return False
         self.smallest = cut(schedule, report)
@@ -163,7 +163,7 @@ class Shrinking:
                 self.attempt(dataclasses.replace(self.smallest, profile=profile))
 
     def fewer_members(self) -> None:
-        """Leave out one member after the other."""
+        """Try removing each member in turn."""
         member = self.smallest.profile.members
         while member >= 1 and self.smallest.profile.members > 1:
             self.attempt(without_member(self.smallest, member))
@@ -250,12 +250,12 @@ def without_member(schedule: Schedule, gone: int) -> Schedule:
 
 
 def gaps(schedule: Schedule) -> Iterator[tuple[int, int]]:
-    """Stretches of time without a decision, the longest first."""
+    """Yield the longest intervals without a decision, longest first."""
     decided = {fault.at_ns for fault in schedule.faults} | {call.at_ns for call in schedule.calls}
     times = sorted(decided | {fate.at_ns for fate in schedule.fates} | {START_NS, schedule.end_ns})
-    found = [(before, after) for before, after in itertools.pairwise(times) if after - before >= 1 * MS]
-    found.sort(key=lambda gap: gap[0] - gap[1])
-    yield from found[:40]
+    intervals = [(before, after) for before, after in itertools.pairwise(times) if after - before >= 1 * MS]
+    intervals.sort(key=lambda gap: gap[0] - gap[1])
+    yield from intervals[:40]
 
 
 def earlier(schedule: Schedule, after_ns: int, by_ns: int) -> Schedule:
@@ -293,7 +293,7 @@ def shrink(
         schedule: a recorded run that fails.
         max_runs: the limit on simulated runs.
         max_seconds: the time limit of the search.
-        on_progress: is called with the search each time that it has found a smaller schedule.
+        on_progress: called with the search state whenever a smaller schedule is found.
 
     Raises:
         ValueError: the schedule does not fail.
@@ -319,5 +319,5 @@ def shrink(
 
 
 def measure(schedule: Schedule) -> tuple[int, int, int, Profile]:
-    """The size that each round of shrinking tries to reduce."""
+    """Return the size that each round of shrinking tries to reduce."""
     return schedule.size, schedule.profile.members, schedule.end_ns // MS, schedule.profile

@@ -5,8 +5,8 @@
 
 With a `workload` the members run the user's own state machine, not the built-in registers (`tenure.sim.machines`).
 
-`run` plays the world in compiled code without the GIL, checks the invariants after every event, and passes the history
-to the linearizability checker. One thread at a time may use a Simulation; any number may run side by side.
+`run` simulates in compiled code without the GIL, checks the invariants after every event, and passes the history to the
+linearizability checker. A Simulation is not thread-safe, but separate simulations can run in parallel.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ Row: TypeAlias = tuple[int, OpName, int, int, int | None, int | None, int, int, 
 
 @dataclass(frozen=True)
 class InvariantViolation:
-    """An invariant that failed, and when in simulated time."""
+    """A failed invariant, and the simulated time of the failure."""
 
     at_ns: int
     event: int
@@ -130,21 +130,21 @@ Finding: TypeAlias = InvariantViolation | StaleHistory | MachineViolation
 def _operation(row: Row) -> Operation:
     client, op, key, value, expected, out, call_ns, ret_ns, status, _, _ = row
     answered = status == "ok"
-    told: str | int | bool | None = None
+    result: str | int | bool | None = None
     if answered and op == "get":
-        told = None if out is None else str(out)
+        result = None if out is None else str(out)
     elif answered and op == "cas":
-        told = out == 1
+        result = out == 1
     elif answered and op != "set":
-        told = out
-    asked: Value = None
+        result = out
+    argument: Value = None
     if op == "cas":
-        asked = (None if expected is None else str(expected), str(value))
+        argument = (None if expected is None else str(expected), str(value))
     elif op == "set":
-        asked = str(value)
+        argument = str(value)
     elif op == "incr":
-        asked = value
-    return Operation(f"c{client}", op, f"k{key}", asked, told, call_ns, ret_ns if answered else None, status)
+        argument = value
+    return Operation(f"c{client}", op, f"k{key}", argument, result, call_ns, ret_ns if answered else None, status)
 
 
 @dataclass(frozen=True)
@@ -185,7 +185,7 @@ class SimulationReport:
 
     @property
     def passing_keys(self) -> list[int]:
-        """With a store: how many keys with a TTL (of up to a minute) each member has now."""
+        """The number of short-lived keys (TTL up to a minute) on each member, if the profile runs a store."""
         return self._simulator.passing_keys()
 
     def explain(self) -> str:
@@ -220,11 +220,11 @@ class Simulation:
             seed: determines every random decision.
             profile: the simulated group, its clients and its faults.
             guards_off: the names of safety mechanisms to switch off.
-            invariants: whether the simulator checks its invariants, besides the clients' history.
-            trace: whether the report has a trace of the events.
+            invariants: whether to check invariants as well as the clients' history.
+            trace: whether to include an event trace in the report.
             record: whether the run is recorded, so that it can be replayed and shrunk.
-            faults: the faults to play; None: they are drawn at random.
-            workload: your own state machine and its requests; None: the built-in ones.
+            faults: the faults to inject, or None for random ones.
+            workload: your own state machine and requests, or None for the built-in ones.
         """
         self._begin(
             Schedule(
@@ -243,11 +243,11 @@ class Simulation:
 
     @classmethod
     def replay(cls, schedule: Schedule, *, trace: bool = False, record: bool = False) -> Simulation:
-        """Return a simulation that replays a run; `run()` plays it to its end.
+        """Return a simulation that replays a recorded run. Call `run()` to play it to the end.
 
         Args:
             schedule: a recorded or shrunk run.
-            trace: whether the report has a trace of the events.
+            trace: whether to include an event trace in the report.
             record: whether the run is recorded, so that it can be replayed and shrunk.
         """
         simulation = cls.__new__(cls)
@@ -287,7 +287,7 @@ class Simulation:
         """Simulate until a limit or a violation is reached, and return a `SimulationReport`.
 
         Args:
-            operations: stop once this many client operations have ended in total.
+            operations: stop once this many client operations have completed in total.
             until_ns: stop at this simulated time.
 
         Raises:
@@ -299,7 +299,7 @@ class Simulation:
             raise ValueError("say how many operations, or until when")
         simulator = self._simulator
         simulator.run(FOR_EVER_NS if operations is None else operations, FOR_EVER_NS if until_ns is None else until_ns)
-        violations: list[Finding] = [InvariantViolation(*found) for found in simulator.violations()]
+        violations: list[Finding] = [InvariantViolation(*fields) for fields in simulator.violations()]
         undecided = self._check_history(violations) if self._bridge is None else self._check_machines(violations)
         return SimulationReport(
             seed=self.seed,

@@ -1,4 +1,4 @@
-"""Writes and parses a schedule as editable text: a scenario of the data-driven runner.
+"""Writes and parses a schedule as editable text, in the data-driven test runner's scenario format.
 
     # what it is about
     world seed=1 members=3 keys=1 until=228.784000
@@ -78,12 +78,12 @@ class BadScenario(ValueError):
 
 
 def clock(at_ns: int) -> str:
-    """An instant, in milliseconds from the beginning."""
+    """Format a time as milliseconds since the start."""
     return span(at_ns - START_NS)
 
 
 def span(ns: int) -> str:
-    """A length of time in milliseconds, to the nanosecond."""
+    """Format a duration in milliseconds, with nanosecond precision."""
     sign = "-" if ns < 0 else ""
     whole, part = divmod(abs(ns), 1_000_000)
     return f"{sign}{whole}.{part:06d}"
@@ -118,24 +118,24 @@ def fault_line(fault: Fault) -> str:
 
 def call_line(call: Call) -> str:
     """Format a client's call."""
-    asked = call.kind
+    request = call.kind
     if call.kind in ("set", "incr"):
-        asked += f" {call.value}"
+        request += f" {call.value}"
     elif call.kind == "cas":
-        asked += f" {'absent' if call.expected == ABSENT else call.expected}->{call.value}"
+        request += f" {'absent' if call.expected == ABSENT else call.expected}->{call.value}"
     via = f" by {call.via}" if call.kind == "get" else ""
     return (
-        f"{clock(call.at_ns)} client {call.client} {asked} key {call.key}{via} at {call.target}"
+        f"{clock(call.at_ns)} client {call.client} {request} key {call.key}{via} at {call.target}"
         f" until={clock(call.deadline_ns)} #{call.id}"
     )
 
 
 def fate_line(fate: Fate) -> str:
-    """Format the fate of a message."""
-    what = "drop" if fate.what & DROPPED else "+".join(name for name, bit in FATES.items() if fate.what & bit)
+    """Format a message fault."""
+    action = "drop" if fate.what & DROPPED else "+".join(name for name, bit in FATES.items() if fate.what & bit)
     lasts = f" lasts={span(fate.held_ns)}" if fate.what & HELD and not fate.what & DROPPED else ""
     nth = f" nth={fate.nth}" if fate.nth else ""
-    return f"{clock(fate.at_ns)} {what} {fate.from_}->{fate.to} {fate.type}{lasts}{nth}"
+    return f"{clock(fate.at_ns)} {action} {fate.from_}->{fate.to} {fate.type}{lasts}{nth}"
 
 
 def line(one: Fault | Call | Fate) -> str:
@@ -198,50 +198,50 @@ def instant(text: str) -> int:
 
 def options_of(rest: str, known: Iterable[str]) -> dict[str, str]:
     """Parse `key=value` words. Raises BadScenario for a key that is not in `known`."""
-    found = {}
+    options = {}
     for word in rest.split():
         key, equals, value = word.partition("=")
         if not equals or key not in known:
             raise BadScenario(f"what is {word!r}?")
-        found[key] = value
-    return found
+        options[key] = value
+    return options
 
 
 def read_fault(at_ns: int, text: str) -> Fault | None:
-    """Parse the line, or return None if it is of another kind."""
+    """Parse a fault line. Returns None for any other line."""
     match = FAULT.fullmatch(text)
     kind = match["kind"].replace("-", "_") if match else ""
     if match is None or kind not in FAULTS:
         return None
     member = int(match["member"])
     if kind == "change":
-        given = options_of(match["rest"], ("transition",))
-        if given.get("transition", "auto") not in TRANSITIONS:
+        options = options_of(match["rest"], ("transition",))
+        if options.get("transition", "auto") not in TRANSITIONS:
             raise BadScenario(f"transitions are {', '.join(TRANSITIONS)}")
-        changes = [one.strip() for one in (match["changes"] or "").split(",") if one.strip()]
-        return Fault.membership(at_ns, member, *changes, transition=given.get("transition", "auto"))
+        changes = [step.strip() for step in (match["changes"] or "").split(",") if step.strip()]
+        return Fault.membership(at_ns, member, *changes, transition=options.get("transition", "auto"))
     lasting = LASTING.get(kind, "luck")
-    given = options_of(match["rest"], ("other", "to", "direction", "from", "until", lasting, "rate", "reading"))
-    direction = given.get("direction", "both")
+    options = options_of(match["rest"], ("other", "to", "direction", "from", "until", lasting, "rate", "reading"))
+    direction = options.get("direction", "both")
     if direction not in DIRECTIONS:
         raise BadScenario(f"directions are {', '.join(DIRECTIONS)}")
-    value = given.get(lasting, "0")
+    value = options.get(lasting, "0")
     return Fault(
         kind=kind,
         at_ns=at_ns,
         member=member,
-        other=int(given.get("to", given.get("other", EVERYBODY))),
+        other=int(options.get("to", options.get("other", EVERYBODY))),
         direction=direction,
-        from_ns=instant(given["from"]) if "from" in given else at_ns,
-        until_ns=instant(given["until"]) if "until" in given else 0,
+        from_ns=instant(options["from"]) if "from" in options else at_ns,
+        until_ns=instant(options["until"]) if "until" in options else 0,
         value=int(value) if lasting == "luck" else nanoseconds(value),
-        rate_ppm=int(given.get("rate", 0)),
-        reading_ns=nanoseconds(given.get("reading", "0")),
+        rate_ppm=int(options.get("rate", 0)),
+        reading_ns=nanoseconds(options.get("reading", "0")),
     )
 
 
 def read_call(at_ns: int, text: str, number: int) -> Call | None:
-    """Parse the line, or return None if it is of another kind."""
+    """Parse a call line. Returns None for any other line."""
     match = CALL.fullmatch(text)
     if match is None:
         return None
@@ -262,7 +262,7 @@ def read_call(at_ns: int, text: str, number: int) -> Call | None:
 
 
 def read_fate(at_ns: int, text: str) -> Fate | None:
-    """Parse the line, or return None if it is of another kind."""
+    """Parse a message fault line. Returns None for any other line."""
     match = FATE.fullmatch(text)
     if match is None or not set(match["what"].split("+")) <= set(FATES):
         return None
@@ -292,22 +292,22 @@ def read_world(options: Mapping[str, str], lines: Iterable[str]) -> Schedule:
     fields: dict[str, Any] = {
         name: value == "True" if known[name] == "bool" else int(value) for name, value in given.items()
     }
-    found: dict[type, list[Any]] = {Fault: [], Call: [], Fate: []}
+    decisions: dict[type, list[Any]] = {Fault: [], Call: [], Fate: []}
     for number, text in enumerate(lines):
         time, _, rest = " ".join(text.split()).partition(" ")
         at_ns = instant(time)
-        one = read_call(at_ns, rest, number) or read_fate(at_ns, rest) or read_fault(at_ns, rest)
-        if one is None:
+        decision = read_call(at_ns, rest, number) or read_fate(at_ns, rest) or read_fault(at_ns, rest)
+        if decision is None:
             raise BadScenario(f"cannot read: {text!r}")
-        found[type(one)].append(one)
+        decisions[type(decision)].append(decision)
     return Schedule(
         seed=seed,
         profile=Profile(**fields),
         invariants=judge != "history",
         end_ns=end_ns,
-        faults=tuple(found[Fault]),
-        calls=tuple(found[Call]),
-        fates=tuple(found[Fate]),
+        faults=tuple(decisions[Fault]),
+        calls=tuple(decisions[Call]),
+        fates=tuple(decisions[Fate]),
         workload=named(workload) if workload else None,
     )
 

@@ -1,1 +1,1 @@
-"""The forwarder and the evaluator on a simulated host, for seeded tests of repetition."""
+"""The forwarder and the evaluator on a simulated host, for seeded tests of request retries."""

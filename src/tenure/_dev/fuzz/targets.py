@@ -1,4 +1,4 @@
-"""What Python uses of `targets.pyx`."""
+"""The Python exports of `targets.pyx`."""
 
 # ruff: noqa: F401
 from tenure._dev.fuzz.compiled import NAMES, Addresses, InvariantViolated, addresses, reseal, run

@@ -1,4 +1,4 @@
-"""What Python uses of `linearizability.pyx`."""
+"""The Python exports of `linearizability.pyx`."""
 
 # ruff: noqa: F401
 from tenure._dev.proof.compiled import ABSENT, INTEGER_BOUND, NOT_INTEGER, UNNAMED, check

@@ -1,4 +1,4 @@
-"""What Python uses of `simulator.pyx`."""
+"""The Python exports of `simulator.pyx`."""
 
 # ruff: noqa: F401
 from tenure._dev.proof.compiled import (

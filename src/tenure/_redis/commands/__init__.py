@@ -1,1 +1,1 @@
-"""Commands that read or change the store, a module for each family."""
+"""Commands that read or change the store, with one module per family."""

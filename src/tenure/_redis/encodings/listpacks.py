@@ -1,4 +1,4 @@
-"""What Python uses of `listpacks.pyx`."""
+"""The Python exports of `listpacks.pyx`."""
 
 # ruff: noqa: F401
 from tenure._redis.encodings.compiled import elements_of

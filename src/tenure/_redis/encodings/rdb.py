@@ -1,4 +1,4 @@
-"""What Python uses of `rdb.pyx`."""
+"""The Python exports of `rdb.pyx`."""
 
 # ruff: noqa: F401
 from tenure._redis.encodings.compiled import crc64, decompress, sealed

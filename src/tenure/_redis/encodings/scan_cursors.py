@@ -1,4 +1,4 @@
-"""What Python uses of `scan_cursors.pyx`."""
+"""The Python exports of `scan_cursors.pyx`."""
 
 # ruff: noqa: F401
 from tenure._redis.encodings.compiled import forget_cursors

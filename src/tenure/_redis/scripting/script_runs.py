@@ -1,4 +1,4 @@
-"""What Python uses of `script_runs.pyx`."""
+"""The Python exports of `script_runs.pyx`."""
 
 # ruff: noqa: F401
 from tenure._redis.scripting.compiled import limit_scripts

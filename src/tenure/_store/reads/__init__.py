@@ -1,1 +1,1 @@
-"""The compiled fast paths of Python's and C's reads."""
+"""Compiled fast paths for reads from Python and C."""

@@ -1,4 +1,4 @@
-"""What Python uses of `json_reads.pyx`."""
+"""The Python exports of `json_reads.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.reads.compiled import JsonReads

@@ -1,4 +1,4 @@
-"""What Python uses of `limit_shortcut.pyx`."""
+"""The Python exports of `limit_shortcut.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.reads.compiled import LimitShortcut, Tally

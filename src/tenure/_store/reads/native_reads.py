@@ -1,4 +1,4 @@
-"""What Python uses of `native_reads.pyx`."""
+"""The Python exports of `native_reads.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.reads.compiled import member_source, point_at_member

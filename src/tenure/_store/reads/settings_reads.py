@@ -1,4 +1,4 @@
-"""What Python uses of `settings_reads.pyx`."""
+"""The Python exports of `settings_reads.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.reads.compiled import SettingsCell, SettingsReads, read_from

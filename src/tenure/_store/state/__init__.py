@@ -1,1 +1,1 @@
-"""A store's state, and all that changes it: effects, expiry, eviction, compaction and dumps."""
+"""A store's state and the operations on it: effects, expiry, eviction, compaction and dumps."""

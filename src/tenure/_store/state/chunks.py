@@ -1,4 +1,4 @@
-"""What Python uses of `chunks.pyx`."""
+"""The Python exports of `chunks.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.state.compiled import Chunks, Loading, OfStore

@@ -1,4 +1,4 @@
-"""What Python uses of `space.pyx`."""
+"""The Python exports of `space.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.tree.compiled import with_shared_addresses

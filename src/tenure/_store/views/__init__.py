@@ -1,1 +1,1 @@
-"""What other threads and processes see of a store: its committed states, and the journal of its changes."""
+"""Views of a store for other threads and processes: its committed states and its change journal."""

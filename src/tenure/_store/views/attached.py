@@ -1,4 +1,4 @@
-"""What Python uses of `attached.pyx`."""
+"""The Python exports of `attached.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.views.compiled import LAYOUT, Incompatible

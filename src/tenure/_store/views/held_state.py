@@ -1,4 +1,4 @@
-"""What Python uses of `held_state.pyx`."""
+"""The Python exports of `held_state.pyx`."""
 
 # ruff: noqa: F401
 from tenure._store.views.compiled import Snapshot

@@ -1,1 +1,1 @@
-"""What a member records of its clients' commands: MONITOR, SLOWLOG and the counts of INFO."""
+"""Diagnostics for client commands: MONITOR, SLOWLOG and the INFO counters."""

@@ -1,1 +1,1 @@
-"""The commands about a connection or this member, and the collecting of transactions."""
+"""Commands that concern only the connection or this member, and the queueing of transactions."""

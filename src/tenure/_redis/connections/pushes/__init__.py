@@ -1,1 +1,1 @@
-"""What clients receive unasked: published messages and invalidations."""
+"""Push messages to clients: Pub/Sub messages and cache invalidations."""

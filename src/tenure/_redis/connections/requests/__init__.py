@@ -1,1 +1,1 @@
-"""A client's commands under way: rights, pauses, reads, ops, and the queue of replies."""
+"""Handles a client's in-flight commands: permissions, pauses, reads, operations and the reply queue."""

@@ -1,1 +1,1 @@
-"""How clients find the member that serves them: the protocols of Cluster and Sentinel."""
+"""The Cluster and Sentinel protocols, which direct clients to the right member."""

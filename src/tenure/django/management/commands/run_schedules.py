@@ -1,4 +1,4 @@
-"""`manage.py run_schedules`: `tenure run-schedules` for the modules `schedules.py` of all installed apps."""
+"""`manage.py run_schedules`: runs `tenure run-schedules` on the `schedules.py` module of every installed app."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ __all__ = ["Command"]
 
 
 class Command(BaseCommand):
-    """Django finds it by the name of its module."""
+    """The `run_schedules` management command."""
 
     help = "Run the schedules of all apps, also with TENURE_SCHEDULES=off. After SIGTERM, wait for the runs under way."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        """See `BaseCommand`."""
+        """Add the `--name` option."""
         parser.add_argument("--name", dest="names", metavar="NAME", action="append", help=dedicated.NAME_HELP)
 
     def handle(self, *_: object, **given: Any) -> None:
-        """See `BaseCommand`."""
+        """Run the schedules until stopped."""
         try:
             dedicated.run_schedules(self._declare, given["names"] or (), self._echo)
         except TenureError as error:
@@ -38,8 +38,8 @@ class Command(BaseCommand):
     def _declare(self) -> None:
         member = group_member(project_value(), options()) if None not in opened and is_command() else None
         if member and (empty := empty_member(*member)):
-            empty.await_server(self._echo)  # like every command, this one does not start it
-        store_of(None)  # declaring alone would not open it
+            empty.await_server(self._echo)  # commands never start a member that has no data
+        store_of(None)  # declaring schedules would not open the store
         autodiscover_modules(SCHEDULES)
 
     def _echo(self, line: str) -> None:
