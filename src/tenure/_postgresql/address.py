@@ -105,21 +105,21 @@ class Address:
     def begin_at(self, reached: tuple[str, str, str], *, skip: int = 0) -> None:
         """Start the next connection attempt `skip` hosts after `reached`, a (name, numeric address, port) tuple."""
         lists = [(self.parameters or {}).get(name, "").split(",") for name in HOST_LISTS]
-        for at in range(max(map(len, lists))):
+        for index in range(max(map(len, lists))):
             if all(
-                len(configured) <= max(at, 1) or configured[at] in {"", actual}
+                len(configured) <= max(index, 1) or configured[index] in {"", actual}
                 for configured, actual in zip(lists, reached, strict=True)
             ):
-                self._first_host = at + skip
+                self._first_host = index + skip
                 return
 
     def writable_hosts(self) -> Iterator[Address]:
         """Yield one address per host, in connection order. Each connects only if its host is writable."""
-        given = self.parameters or {}
-        lists = {name: given[name].split(",") for name in HOST_LISTS if name in given}
-        for at in range(self._first_host, self._first_host + max(map(len, lists.values()))):
+        parameters = self.parameters or {}
+        lists = {name: parameters[name].split(",") for name in HOST_LISTS if name in parameters}
+        for index in range(self._first_host, self._first_host + max(map(len, lists.values()))):
             address = copy.copy(self)
-            address.parameters = given | {name: values[at % len(values)] for name, values in lists.items()}
+            address.parameters = parameters | {name: values[index % len(values)] for name, values in lists.items()}
             address.parameters[TARGET] = "read-write"
             yield address
 

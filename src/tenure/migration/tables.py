@@ -268,15 +268,15 @@ class TableCopy:
 
     def _read(self, items: list[Item]) -> Sequence[object]:
         """Read the target's version of each item in canonical form, or None if it is missing."""
-        keys, found = list(map(self._key, items)), {}
+        keys, existing = list(map(self._key, items)), {}
         request = {self._name: {"Keys": keys, "ConsistentRead": True}}
         for _ in with_pauses():
             response = self._target.call("batch_get_item", RequestItems=request)
             for item in response["Responses"].get(self._name, ()):
-                found[canonical(self._key(item))] = canonical(item)
+                existing[canonical(self._key(item))] = canonical(item)
             if not (request := response.get("UnprocessedKeys")):
                 break
-        return [found.get(canonical(key)) for key in keys]
+        return [existing.get(canonical(key)) for key in keys]
 
     def _write(self, items: list[Item]) -> None:
         request = {self._name: [{"PutRequest": {"Item": item}} for item in items]}
