@@ -136,5 +136,5 @@ def test_states_are_compared_whatever_order_they_are_kept_in() -> None:
         state_of(object())
     circle: list[object] = []
     circle.append(circle)
-    with pytest.raises(TypeError, match="circle"):
+    with pytest.raises(TypeError, match="cyclic"):
         state_of(circle)

@@ -33,7 +33,7 @@ OLDEST_SERVER = 120000
 HOST_LISTS = ("host", "hostaddr", "port")
 TARGET, TARGET_VARIABLE = "target_session_attrs", "PGTARGETSESSIONATTRS"
 NOT_A_URL = (
-    "libpq does not accept it. Write postgresql://USER:PASSWORD@HOST:PORT/DATABASE, with percent-encoding for "
+    "libpq cannot parse this URL. Use postgresql://USER:PASSWORD@HOST:PORT/DATABASE, with percent-encoding for "
     "the characters @ : / ? # % and spaces in the password, and check the names of its parameters"
 )
 
@@ -41,7 +41,7 @@ NOT_A_URL = (
 def schema_of(name: str) -> str:
     """Validate a store's name, and return the name of its SQL schema, which needs no escaping inside quotes."""
     if type(name) is not str or not NAME.fullmatch(name):
-        raise refuse("name", f"{name!r} is not 1 to 56 letters, digits, underscores or hyphens")
+        raise refuse("name", f"{name!r} must consist of 1 to 56 letters, digits, underscores or hyphens")
     return f"tenure_{name}"
 
 
@@ -149,10 +149,10 @@ class Address:
         except psycopg.Error as error:
             raise self._error_of(error, parameters) from None  # psycopg's error contains the password
         except Exception as error:  # noqa: BLE001 - for example, a secrets service is unreachable
-            raise errors.ServerError(f"the function that connects has raised {error!r}") from None
+            raise errors.ServerError(f"the connection function raised {error!r}") from None
         if not isinstance(connection, psycopg.Connection):
             text = (
-                f"the function that connects has returned a {type(connection).__name__}: return `psycopg.connect(...)`"
+                f"the connection function returned a {type(connection).__name__}: it must return `psycopg.connect(...)`"
             )
             raise errors.ServerError(text, InvalidArgument)
         if 0 < (version := connection.info.server_version) < OLDEST_SERVER:
@@ -226,4 +226,4 @@ def refuse_unknown_parameter(url: str) -> None:
             return
         if name not in known:
             remedy = "poolers need no setting here" if name == "pgbouncer" else "it may be meant for another client"
-            raise refuse("url", f"libpq does not know its parameter {name!r}: remove it; {remedy}")
+            raise refuse("url", f"libpq does not recognize the parameter {name!r}: remove it; {remedy}")

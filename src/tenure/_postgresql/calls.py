@@ -31,7 +31,7 @@ MAX_REQUEST_BYTES = MAX_VALUE_BYTES + (60 << 10)
 BATCH_CALLS, BATCH_BYTES = 500, 1 << 19
 FORSAKEN_S = 5.0  # how long an instance keeps trying to cancel an abandoned request
 SENT, WITHDRAWN = "sent", "withdrawn"
-PAUSED = "no lock is granted for failover_pause_s after PostgreSQL's primary has changed: wait longer"
+PAUSED = "no locks are granted for failover_pause_s after the PostgreSQL primary changes: use a longer timeout"
 
 
 def new_id() -> int:
@@ -41,7 +41,7 @@ def new_id() -> int:
 
 def too_large(size: int) -> TooLarge:
     """Return the error for a request of `size` bytes, which exceeds the limit."""
-    message = f"the request has {size} bytes, but a write may have or make at most {MAX_VALUE_BYTES}"
+    message = f"a write and the data it produces are limited to {MAX_VALUE_BYTES} bytes; the request is {size} bytes"
     return TooLarge(message, size_bytes=size, limit_bytes=MAX_VALUE_BYTES)
 
 
@@ -128,13 +128,13 @@ class Call:
     def error_for(self, status: int) -> TenureError:
         """Return the error for an answer whose `Status` is not DONE."""
         if self.is_in_doubt:
-            return OutcomeUnknown(f"the rows that may have answered the request are gone: {ANY_OUTCOME}")
+            return OutcomeUnknown(f"the log rows that may hold the request's result are gone: {ANY_OUTCOME}")
         if status == Status.TOO_LARGE:
             return too_large(len(self.request))
         if status == Status.MALFORMED:
             return InvalidArgument("the store does not understand the request")
         if status == Status.NO_MEMORY:
-            return Refused("an instance had no memory for the request: give it more, or delete keys")
+            return Refused("an instance ran out of memory while executing the request: add memory, or delete keys")
         return Timeout(PAUSED) if status == Status.PAUSED else late_error("", is_sent=False)
 
 

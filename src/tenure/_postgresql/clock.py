@@ -84,9 +84,7 @@ class GroupTime:
         if (step_ms := self._step_ms(clock_ms, sent, last)) > self._unnoticed_ms() and last.time_ms:
             self.skew_ms += step_ms
             if step_ms > RECENT_MS:
-                text = (
-                    "the database's clock is %.1f s further ahead of this machine's than before; TTLs do not follow it"
-                )
+                text = "the database's clock jumped %.1f s ahead relative to this machine's; TTLs ignore the jump"
                 problems.log(logger, logging.WARNING, text, step_ms / 1000)
         self.skew_ms = min(self.skew_ms, clock_ms - last.time_ms)  # the group's time never goes back
         self._clock_ms, self._arrived, self.is_known = clock_ms, arrived, True

@@ -68,9 +68,9 @@ class Connection:
             async with asyncio.timeout(limit_s):
                 return cls(await background().aside(connect))
         except TimeoutError:
-            raise Silence(f"no connection was made in {limit_s:g} s: {UNREACHABLE}") from None
+            raise Silence(f"could not connect within {limit_s:g} s: {UNREACHABLE}") from None
         except RuntimeError as error:
-            raise ServerError(f"no thread can be started to connect ({error}): raise the process's limits") from None
+            raise ServerError(f"could not start a thread to connect ({error}): raise the process's limits") from None
         finally:
             is_awaited = False
 

@@ -65,7 +65,7 @@ class Copy:
                     loading.feed(chunk)
                 driver.adopt(loading)
             except ValueError:
-                raise Unknown("a snapshot that is damaged, or of a later format") from None
+                raise Unknown("a snapshot that is damaged or in a newer format") from None
         self.left = None if is_direct else self.left
         self._begin(ledger)
 

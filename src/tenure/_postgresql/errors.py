@@ -32,16 +32,16 @@ __all__ = [
 BUSY = "55P03"  # lock_not_available
 CANCELLED = "57014"  # query_canceled, for example by statement_timeout
 READ_ONLY = "25006"
-NO_KEY = "the store's tables have no primary key: wait for their restore to end"
+NO_KEY = "the store's tables have no primary key: wait for the restore to finish"
 NO_FUNCTION = "42883"
 MISSING = {"3F000", "42P01", NO_FUNCTION}  # no such schema, table or function
 UNSUPPORTED = {"0A000", "42703", "42704"}  # no such feature, column, type or setting
 STANDBY = (
-    "the server is a standby: give the address of the primary. A logical subscriber counts as one until its "
+    "the server is a standby: use the address of the primary. A logical subscriber counts as a standby until its "
     "subscription is dropped"
 )
-UNREACHABLE = "check that it runs, and that this machine can reach it"
-GRANT = "have its owner run what `tenure postgresql schema --role ROLE` prints, with a role that all your logins are in"
+UNREACHABLE = "check that the server is running and reachable from this machine"
+GRANT = "have the owner run the output of `tenure postgresql schema --role ROLE`; all your logins must belong to ROLE"
 
 REFUSED_LOGIN = re.compile(
     r"authentication failed|no password supplied|role .* (does not exist|is not permitted)|no such user"
@@ -102,7 +102,7 @@ def of_connecting(text: str, state: str = "") -> ServerError:
         return wrong_option(detail)
     if WRONG_TLS.search(text):
         return ServerError(
-            f"TLS cannot be used as asked ({detail}): correct sslmode or the certificates", InvalidArgument
+            f"TLS cannot be used as configured ({detail}): correct sslmode or the certificates", InvalidArgument
         )
     if "too many" in text or "connection slots" in text or "no more connections" in text or state == "53300":
         return ServerError(f"the server has no free connection ({detail}): use shared=True, or a pooler")
@@ -114,7 +114,7 @@ def of_connecting(text: str, state: str = "") -> ServerError:
 def wrong_option(said: str) -> ServerError:
     """Return the error for a connection parameter that libpq or the server rejects with the message `said`."""
     return ServerError(
-        f"a parameter is wrong ({said}): correct the URL, or the variable that begins with PG", InvalidArgument
+        f"a connection parameter is invalid ({said}): correct the URL or the PG* environment variables", InvalidArgument
     )
 
 
@@ -144,14 +144,14 @@ def of_statement(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
     """
     detail, known_state = one_line(text), state if is_rolled_back and not state.startswith("08") else None
     if state == "53100":
-        return ServerError(f"the server's disk is full ({detail}): make room there", DiskFull, known_state)
+        return ServerError(f"the server's disk is full ({detail}): free up disk space", DiskFull, known_state)
     if state == "42501":
         return ServerError(f"a permission is missing ({detail}): {GRANT}", Unauthorized, known_state)
     if state == READ_ONLY:
         remedy = "after a switchover, point the address at the new primary; otherwise make it writable"
         return ServerError(f"the database is read-only ({detail}): {remedy}", Refused, known_state)
     if state == BUSY:
-        text = "another instance's write takes long to commit, or the tables are locked"
+        text = "another instance's write is slow to commit, or the tables are locked"
         return ServerError(f"{text}: check the server's disk, its standbys and pg_locks", None, known_state)
     if state == CANCELLED:
         return Silence(f"a statement took too long ({detail}): check the server's load and pg_locks", None, known_state)
@@ -160,9 +160,9 @@ def of_statement(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
     if state == "42P10":  # no unique index fits an ON CONFLICT clause
         return ServerError(NO_KEY, None, known_state)
     if state in MISSING:
-        remedy = "restore it, or restart this process for an empty store"
+        remedy = "restore it, or restart this process to create an empty store"
         return ServerError(f"the store's schema has disappeared ({detail}): {remedy}", None, known_state)
     # A pooler only logs in to the server at the first statement, so login errors can surface here.
     if NO_DATABASE.search(text) or REFUSED_LOGIN.search(text) or state.startswith(("28", "3D")):
         return of_connecting(text, state)
-    return ServerError(f"the server has failed a statement ({detail}): see its log", None, known_state)
+    return ServerError(f"a statement failed on the server ({detail}): check the PostgreSQL log", None, known_state)

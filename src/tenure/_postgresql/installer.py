@@ -22,13 +22,13 @@ __all__ = ["CREATED", "Installer"]
 logger = get_logger("tenure.postgresql")
 
 CREATED = "%s was created, and is empty. If you meant to restore it, drop the schema %s first, and use create=False"
-FORBIDDEN = "it does not exist, and create=False forbids creating it: restore it, or run what `{}` prints"
-GONE = "the store's schema has disappeared: restore it, or restart this process for an empty store"
-EMPTY = "the store's tables are empty: wait for their restore to end, or run what `{}` prints"
-RENAMED = "its schema was renamed, and its functions still use the former name: have its owner run what `{}` prints"
+FORBIDDEN = "it does not exist, and create=False forbids creating it: restore it, or run the output of `{}`"
+GONE = "the store's schema has disappeared: restore it, or restart this process to create an empty store"
+EMPTY = "the store's tables are empty: wait for the restore to finish, or run the output of `{}`"
+RENAMED = "its schema was renamed, but its functions still use the old name: have its owner run the output of `{}`"
 OUTDATED = (
-    "%s has the functions of an earlier release, with which a restore can give a lock's token twice. "
-    "Have its owner run what `%s` prints; instances may keep running%s"
+    "%s uses SQL functions from an earlier release, which can issue a lock token twice after a restore. "
+    "Have its owner run the output of `%s`; instances may keep running%s"
 )
 
 
@@ -135,9 +135,11 @@ class Installer:
             except ServerError as error:
                 if error.state is None:
                     raise
-                cause = f". This instance could not do it: {error}"
+                cause = f". The automatic upgrade failed: {error}"
             else:
-                problems.log(logger, logging.INFO, "%s has got the functions of this release", self._address)
+                problems.log(
+                    logger, logging.INFO, "%s was upgraded to the SQL functions of this release", self._address
+                )
                 await self._tables.inspect()
                 return
         if not self._has_warned:

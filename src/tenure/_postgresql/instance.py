@@ -55,11 +55,11 @@ BACK_OFF_S = 0.2  # delay after the server rejects an append
 DUTY_BACK_OFF_S = 2.0  # the same for maintenance rows; longer than a retry, so that reads get their turn
 ABSENCE_S = 30.0  # after this long without a reply, an instance may have missed a switchover and back (rule 28)
 NO_EPOCH = (
-    "the server lacks rows that this instance has seen, and takes no writes: point the address at the primary, "
+    "the server lacks rows that this instance has seen, and is read-only: point the address at the primary, "
     "make it writable, or restart this process"
 )
 LEASE_WAIT = (
-    "a write below a prefix of read_mostly, or after the server has changed, waits 1.1 s: give it a timeout of 2 s"
+    "a write under a read_mostly prefix, or after a change of server, waits 1.1 s: use a timeout of 2 s or more"
 )
 REMEMBERED_S = 1.0  # for this long, timeouts cite the last error even though statements succeed again
 
@@ -148,9 +148,9 @@ class Instance:
                 text = LEASE_WAIT
             else:
                 text = (
-                    "the server is slow or silent"
+                    "the server is slow or not responding"
                     if ledger or not self.counts["pieces"]
-                    else "its copy is being loaded"
+                    else "the local copy is being loaded"
                 )
         return f"; {self.terms.address}: {text}"
 
@@ -207,10 +207,12 @@ class Instance:
         except ServerError as error:
             self._note(error)
         except MemoryError:
-            self._note(ServerError("this process has no memory for its copy: give it more, or delete keys"))
+            self._note(
+                ServerError("this process ran out of memory for its copy of the store: add memory, or delete keys")
+            )
         except Unknown as unknown:
             address = str(self.terms.address)
-            message = f"{address} has {unknown}, which this release of tenure does not know: upgrade this instance"
+            message = f"{address} has {unknown}, which this release of tenure cannot read: upgrade this instance"
             problems.log(logger, logging.ERROR, "%s", message)
             self._stop(lambda: NewerFormat(message, path=address, found=FORMAT + 1, supported=FORMAT))
         return 0.0
@@ -310,7 +312,7 @@ class Instance:
     async def _vet_successor(self, tables: Tables) -> None:
         """Like `_vet`, for a writable host that could replace a read-only one (rule 29)."""
         if (await self.installer.vet(tables)).is_renamed:
-            raise ServerError("its schema was renamed, so it is another store")
+            raise ServerError("its schema was renamed, so it is a different store")
         await check_continuation(tables, self.servers.present, self.copy.ledger)
 
     async def _leaves_read_only_server(self) -> bool:
@@ -350,7 +352,8 @@ class Instance:
         if self._lost_row is not None:
             self.counts["losses"] += 1
             text = (
-                "%s has gone back: PostgreSQL has lost row %d and perhaps earlier ones, with their acknowledged writes"
+                "%s has gone back to an earlier state: PostgreSQL has lost row %d and possibly earlier rows, "
+                "including acknowledged writes"
             )
             problems.log(logger, logging.ERROR, text, self.terms.address, self._lost_row)
             self._lost_row = None
@@ -488,7 +491,7 @@ class Instance:
             copy.confirm(sent)
         self.confirmed_at = sent.lease_ns / 1e9
         if self.last_error is not None and self._failures > 1:
-            problems.log(logger, logging.INFO, "%s is reached again", self.terms.address)
+            problems.log(logger, logging.INFO, "%s is reachable again", self.terms.address)
         self.last_error, self._failures = None, 0
         for call in fenced:
             call.is_fenced = True
@@ -513,7 +516,9 @@ class Instance:
                 call.is_in_doubt = True
             elif call.is_sent:
                 self.calls.end(
-                    call, OutcomeUnknown(f"the rows that may have answered the request are gone: {ANY_OUTCOME}")
+                    call, OutcomeUnknown(f"the log rows that may hold the request's result are gone: {ANY_OUTCOME}")
                 )
         if is_lost:
-            raise ServerError("its log lacks this copy's last row, and is loaded again; if that repeats, restore it")
+            raise ServerError(
+                "reloading, because the log lacks this copy's last row; if this recurs, restore the store"
+            )

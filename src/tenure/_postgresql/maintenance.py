@@ -114,7 +114,7 @@ class Maintenance:
             problems.log(
                 logger,
                 logging.WARNING,
-                "the maintenance of the store's tables has failed, and is repeated later: %s",
+                "maintenance of the store's tables failed and will be retried later: %s",
                 error,
             )
 

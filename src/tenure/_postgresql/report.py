@@ -88,10 +88,10 @@ def overview_of(instance: Instance) -> Overview:
         ("This instance", "{statements:,} statements, {appends:,} rows, {conflicts:,} conflicts".format_map(counts))
     )
     if error is not None:
-        return Overview("PostgreSQL does not serve the store", [*facts, ("Cause", str(error))], needs_attention=True)
+        return Overview("PostgreSQL is not serving the store", [*facts, ("Cause", str(error))], needs_attention=True)
     if counts["losses"]:
         return Overview(
-            "PostgreSQL has lost acknowledged writes since this instance began", facts, needs_attention=True
+            "PostgreSQL has lost acknowledged writes since this instance started", facts, needs_attention=True
         )
     return Overview("The store is working", facts)
 

@@ -21,7 +21,7 @@ __all__ = ["REPLACED", "Servers", "next_epoch"]
 
 LEAP = 1 << 32  # added to the version at a new epoch, if the database's clock is not above the version
 REPLACED = (
-    "the server is a former primary: point the address at the present one. If you mean to go back, restart this process"
+    "the server is a former primary: point the address at the current one, or restart this process to switch back"
 )
 
 
@@ -68,7 +68,7 @@ async def last_epoch(tables: Tables) -> Epoch:
     while True:
         reply = await tables.tail(number, row_hash)
         if reply.outcome not in {b"end", b"more"}:
-            raise ServerError("its log has changed while it was checked: if that repeats, restore it")
+            raise ServerError("the log changed while it was being checked: if this recurs, restore the store")
         for body in reply.bodies():
             number, row_hash, epoch = number + 1, chained(row_hash, body), Row.decode(body).epoch or epoch
         if reply.outcome == b"end":

@@ -172,7 +172,7 @@ class Session:
             if isinstance(error, Silence):
                 self._connect_timeout.grow()
             if self.usable_for_s() and not self._failed_renewals:
-                text = "%s: the present connection is kept, since no new one can be made: %s"
+                text = "%s: keeping the current connection, because a new one could not be opened: %s"
                 problems.log(logger, logging.WARNING, text, self._address, error)
             self._renew_at = now_s() + min(NEXT_ATTEMPT_S * 2 ** min(self._failed_renewals, 10), RENEWAL_S)
             self._failed_renewals += 1

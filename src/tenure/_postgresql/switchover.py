@@ -71,4 +71,4 @@ async def check_continuation(tables: Tables, present: Server, own: Ledger | None
         outcome = (await tables.tail(own.number, own.hash)).outcome
         if outcome in {b"end", b"more"} or (outcome == b"cut" and is_related and server.timeline > present.timeline):
             return
-    raise ServerError("its log does not continue that of the read-only server")
+    raise ServerError("its log is not a continuation of the read-only server's log")

@@ -328,7 +328,7 @@ class Tables:
             b" FROM @.snapshots JOIN @.log USING (n) ORDER BY n DESC LIMIT 1"
         )
         if not fields:
-            raise ServerError("the store has no snapshot: wait for its restore to end, or restore all of its tables")
+            raise ServerError("the store has no snapshot: wait for the restore to finish, or restore all of its tables")
         number, row_hash, snapshot_id, pieces, summary = fields
         return Snapshot(int(number), a2b_base64(row_hash), int(snapshot_id), int(pieces), a2b_base64(summary))
 
@@ -337,7 +337,7 @@ class Tables:
         text = b"SELECT encode(body, 'base64') FROM @.pieces WHERE id = %d AND piece = %d" % (snapshot.id, number)
         if not (fields := await self._row(text, self._bulk)):
             raise ServerError(
-                "a chunk of the newest snapshot is missing: if that lasts, restore all of the store's tables"
+                "a chunk of the newest snapshot is missing: if this persists, restore all of the store's tables"
             )
         return a2b_base64(fields[0])
 

@@ -128,7 +128,7 @@ class Connection:
                     self._heard_at -= FRESH_S  # the member may close the connection, so check it before the next use
                     raise replies.pop(0)
                 return replies[0]
-        raise ConnectionError("the connection has ended")
+        raise ConnectionError("the member closed the connection")
 
     def _patiently(self, call: Callable[[Any], T], argument: object) -> T:
         """Retry a socket call until it succeeds, the deadline passes, or the member is found unresponsive."""

@@ -197,7 +197,7 @@ class Link:
             self.loop.remove_reader(fd)  # in a forked child, the loop may still list a socket of the parent's
             self._watch_writable(self._stream)
             return
-        raise error or OSError("the name has no address")
+        raise error or OSError("the host name resolved to no addresses")
 
     def _drop_stream(self) -> None:
         if (stream := self._stream) is None or not self._here[0]:
@@ -296,7 +296,7 @@ class Link:
                     self._end_wait(tag, reply)
                 asked.popleft()
             elif self._is_ready:
-                raise ConnectionError("the member has sent a reply to no command")
+                raise ConnectionError("unexpected reply: no command is pending")
             elif type(reply) is ReplyError:
                 raise reply
             else:

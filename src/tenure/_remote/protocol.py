@@ -14,7 +14,7 @@ __all__ = ["NO_MEMBER_THERE", "WRONG_GROUP", "Push", "Replies", "fields_of", "gr
 MAX_LINE = 1 << 16
 MALFORMED = "the member's reply is malformed"
 NO_MEMBER_THERE = (
-    "the server closed the connection or spoke another protocol: check that the member runs, that this is "
+    "the server closed the connection or spoke another protocol: check that the member is running, that this is "
     "its `redis` address, and whether it needs TLS"
 )
 WRONG_GROUP = "WRONGGROUP "

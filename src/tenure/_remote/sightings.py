@@ -94,11 +94,11 @@ class Observer:
                 self._is_foreign |= reason is not None
                 # Being temporarily unable to check the password is not a rejection.
                 seen = Seen.SILENT if str(error).startswith(ELSEWHERE) else Seen.REFUSING
-                self._fail(seen, reason or f"it answers {error}")
+                self._fail(seen, reason or f"it replied {error}")
             except (ssl.SSLError, CredentialsError) as error:
                 self._fail(Seen.SILENT if isinstance(error, ssl.SSLEOFError) else Seen.REFUSING, str(error))
             except Exception as error:  # noqa: BLE001 - nothing may freeze the map, not even a non-Redis reply
-                self._fail(Seen.SILENT, str(error) or "it does not answer")
+                self._fail(Seen.SILENT, str(error) or "it is not responding")
             await asyncio.sleep(INTERVAL_S)
 
     def _fail(self, seen: Seen, error: str) -> None:

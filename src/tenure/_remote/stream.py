@@ -98,7 +98,7 @@ class Stream:
         except BlockingIOError:
             return None
         if not data:
-            raise ConnectionError("the connection has ended")
+            raise ConnectionError("the member closed the connection")
         if self._tls is None:
             return data
         self._incoming.write(data)

@@ -35,7 +35,7 @@ def decode_varint(data: bytes, offset: int = 0) -> tuple[int, int]:
             return number | byte << shift, offset + 1 + shift // 7
         number |= (byte & 0x7F) << shift
         shift += 7
-    raise IndexError("the varint has no last byte")
+    raise IndexError("the varint is truncated or too long")
 
 
 def pad_varint(data: bytes) -> bytes:

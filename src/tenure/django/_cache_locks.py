@@ -140,7 +140,7 @@ class CacheLock:
 
     def __enter__(self) -> Self:
         if not self.acquire():
-            raise LockHeld("another client has the lock: try again later, or pass a longer `blocking_timeout`")
+            raise LockHeld("another client holds the lock: try again later, or pass a longer `blocking_timeout`")
         return self
 
     def __exit__(self, *exc_info: object) -> None:

@@ -33,7 +33,7 @@ def store_for_cache(location: Any, *, fails_open: bool) -> Store:
         store: Store = store_of(location)
     except TenureError as error:
         if fails_open and is_outage(error) and failed.setdefault(location, error) is error:
-            logger.warning("the store cannot be opened, so its caches miss and store nothing: %s", error)
+            logger.warning("the store cannot be opened, so its caches miss on reads and drop writes: %s", error)
             background().start(lambda: keep_opening(location))
         raise
     return store

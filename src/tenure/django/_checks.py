@@ -63,9 +63,9 @@ def warnings_of(found: tuple[str, MemberArguments] | None, subject: str) -> list
 
     warnings = []
     if not Path(found[0]).is_absolute():
-        message = f"{subject} has the relative directory {found[0]}, so a command that runs elsewhere finds another."
+        message = f"{subject} has the relative directory {found[0]}, which depends on where a command is run."
         warnings.append(
-            checks.Warning(message, hint='Give the whole path, such as BASE_DIR / "data".', id="tenure.W001")
+            checks.Warning(message, hint='Use an absolute path, such as BASE_DIR / "data".', id="tenure.W001")
         )
     try:
         check_machine(*found)
@@ -80,7 +80,7 @@ def check_store(**_: object) -> list[Any]:
         return []
     if None in opened and is_testing():
         hint = "Use the store only inside tests, or call tenure.testing.sandbox() before django.setup()."
-        return [checks.Error("Tests would change the real store, which is open already.", hint, id="tenure.E004")]
+        return [checks.Error("Tests would change the real store, which is already open.", hint, id="tenure.E004")]
     with doubts.collected() as messages:
         try:
             problems = warnings_of(member(project_value(), options()), "The store")
@@ -91,7 +91,9 @@ def check_store(**_: object) -> list[Any]:
                 checks.Error(f"The store cannot be opened: {error}", hint if is_about_value else None, id="tenure.E001")
             ]
         except TypeError as error:
-            problems = [checks.Error(f"TENURE_OPTIONS must hold arguments of tenure.open: {error}", id="tenure.E002")]
+            problems = [
+                checks.Error(f"TENURE_OPTIONS must contain only arguments of tenure.open: {error}", id="tenure.E002")
+            ]
     return problems + [checks.Warning(message, id="tenure.W005") for message in messages]
 
 
@@ -101,7 +103,7 @@ def check_location(alias: str, location: Value) -> list[Any]:
         with doubts.collected():
             return warnings_of(member(location, {"shared": True}), f"The store of the cache {alias!r}")
     except (TenureError, ImportError) as error:
-        hint = "Without a LOCATION, the cache is in the project's store. Its database is an item of OPTIONS."
+        hint = "Without a LOCATION, the cache uses the project's store. Set its database in OPTIONS."
         return [checks.Error(f"The cache {alias!r} has an invalid LOCATION: {error}", hint=hint, id="tenure.E003")]
 
 
@@ -114,10 +116,8 @@ def check_deployment(**_: object) -> list[Any]:
     except (TenureError, ImportError, TypeError):  # `check_store` reports it
         return []
     if is_in_memory:
-        message = "The store is memory://. Each process has separate locks, limits and sessions, and keeps nothing."
-        return [
-            checks.Warning(message, hint="Give a directory, or the URL of members or PostgreSQL.", id="tenure.W002")
-        ]
+        message = "The store is memory://. Each process has separate locks, limits and sessions, all lost at exit."
+        return [checks.Warning(message, hint="Use a directory, or a tenure:// or postgresql:// URL.", id="tenure.W002")]
     if local_member is None or len(local_member[1].members or ()) > 1:
         return []
     message = "The store has one member. Each machine that runs this project has separate locks, limits and sessions."
@@ -139,21 +139,23 @@ def check_caches(**_: object) -> list[Any]:
             problems += check_location(alias, cache._location)
         if (owner := owners.setdefault((cache._location, cache.database), alias)) != alias:
             message = f"The caches {owner!r} and {alias!r} share database {cache.database}, so clear() empties both."
-            problems.append(checks.Warning(message, hint='Give one another "database" in OPTIONS.', id="tenure.W003"))
+            problems.append(
+                checks.Warning(message, hint='Give each a different "database" in OPTIONS.', id="tenure.W003")
+            )
         reads_sessions = settings.SESSION_ENGINE in CACHED_SESSIONS and alias == settings.SESSION_CACHE_ALIAS
         if reads_sessions and cache.max_age_s:
             message = (
-                f"The cache {alias!r} has sessions and a max_age, so another machine may miss a login or a logout."
+                f"The cache {alias!r} stores sessions with max_age, so another machine may miss a login or a logout."
             )
             problems.append(checks.Warning(message, hint="Give sessions a cache of their own.", id="tenure.W004"))
         if reads_sessions and cache.fails_open:
-            message = f"The cache {alias!r} has sessions and fail_open, so a logout during an outage may be undone."
+            message = f"The cache {alias!r} stores sessions with fail_open, so a logout during an outage may be undone."
             problems.append(checks.Warning(message, hint="Give sessions a cache of their own.", id="tenure.W007"))
         if alias == "default" and cache.evictable is None and has_sessions(alias):
-            message = "The default cache has the sessions, so none of its entries is evicted at a memory limit."
+            message = "The default cache stores the sessions, so none of its entries is evicted at a memory limit."
             hint = (
                 'Give sessions a cache of their own, and add "evictable": True to the OPTIONS of the default cache: '
-                "the store keeps its protection until then. If nothing is to be evicted, set that option to False."
+                "until then, the store keeps protecting it. To never evict entries, set that option to False."
             )
             problems.append(checks.Info(message, hint=hint, id="tenure.I001"))
     return problems

@@ -141,7 +141,7 @@ class Comparison:
             if next(self._sweep, StopIteration) is StopIteration:
                 self._sweep = None
                 if self._sweep_at:
-                    self._progress.note("all keys are compared again")
+                    self._progress.note("all keys have been compared again")
         elif self._watch is not None:
             rested_at = time.monotonic() - REST_S
             rested = itertools.takewhile(lambda one: one[1] <= rested_at, self._changed.items())
@@ -173,7 +173,7 @@ class Comparison:
         for collection in (self.suspects, self._changed, self._large, self._postponed):
             collection.clear()
         if self._source.info(b"replication").get("slave_read_only") == "0":
-            self._wait_for_switch(f"{self._source.name} is a writable replica, which does not pass on its own writes")
+            self._wait_for_switch(f"{self._source.name} is a writable replica, which does not replicate its own writes")
             return
         self._wait_for_member()  # otherwise the last writes of the initial copy would count as changes
         try:

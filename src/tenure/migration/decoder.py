@@ -42,7 +42,7 @@ class Decoder:
             return b"".join(self.take(min(CHUNK_BYTES, size - offset)) for offset in range(0, size, CHUNK_BYTES))
         data = self._read(size)
         if len(data) < size:
-            raise ValueError("the data ends too early")
+            raise ValueError("unexpected end of data")
         return data
 
     def integer(self, size: int) -> int:
@@ -59,7 +59,7 @@ class Decoder:
         if first < 0x80:
             return (first & 63) << 8 | self.take(1)[0]
         if first > 0x81:
-            raise ValueError(f"{first:#x} does not begin a length")
+            raise ValueError(f"{first:#x} is not a valid length prefix")
         return int.from_bytes(self.take(4 if first == 0x80 else 8), "big")
 
     def lengths(self, count: int) -> list[int]:
@@ -271,14 +271,14 @@ def skip_module_data(decoder: Decoder) -> Unsupported:
         elif tag == 5:
             decoder.string()
         else:
-            raise ValueError("the data of a module is damaged")
+            raise ValueError("a module's data is damaged")
     name = "".join(MODULE_ALPHABET[id >> shift & 63] for shift in range(58, 9, -6))
-    return Unsupported(f"tenure does not have the module type {name}")
+    return Unsupported(f"tenure does not support the module type {name}")
 
 
 def refuse_untagged_module_data(_decoder: Decoder) -> Unsupported:
     """Raise `ValueError`. Only the module knows where such a value ends, so the rest of the file is unreadable."""
-    raise ValueError("it is a module's value from a release candidate of Redis 4.0: delete the key, and save again")
+    raise ValueError("unsupported module value from a release candidate of Redis 4.0: delete the key, and save again")
 
 
 def skip_array(decoder: Decoder) -> Unsupported:
@@ -291,7 +291,7 @@ def skip_array(decoder: Decoder) -> Unsupported:
             decoder.take(8)
         else:
             decoder.string()
-    return Unsupported("tenure does not have the type array")
+    return Unsupported("tenure does not support the array type")
 
 
 READERS: dict[int, Callable[[Decoder], Value]] = {

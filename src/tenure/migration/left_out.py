@@ -23,11 +23,9 @@ __all__ = ["SKIP_IT", "LeftOut"]
 
 LISTED = 10
 OWN_PREFIXES = (b"tenure:limit:", RECORDS, REQUESTS, CACHED)
-SKIP_IT = "to leave the database behind, add --skip-database {}"
+SKIP_IT = "to skip the database, add --skip-database {}"
 ONE_DATABASE = "a store with several groups has only database 0"
-MISPLACED = (
-    "it lies in another group than its slot says, where Redis clients cannot read it: store it under another name"
-)
+MISPLACED = "it is in a group that does not own its slot, so Redis clients cannot read it: store it under another name"
 
 
 @dataclasses.dataclass(slots=True)
@@ -84,7 +82,7 @@ class LeftOut:
         """List what was left out."""
         for database, count in sorted(self.databases.items()):
             size = f" with {count} keys" if count else ""
-            reason = "as --skip-database says" if database in self.skipped else f"since {ONE_DATABASE}"
+            reason = "as requested by --skip-database" if database in self.skipped else f"since {ONE_DATABASE}"
             progress.note(f"left out: database {database}{size}, {reason}")
         if self.records:
             names = ", ".join(label(0, key) for key in sorted(self.records)[:LISTED])

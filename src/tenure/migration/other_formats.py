@@ -48,4 +48,4 @@ def why_no_file(path: Path, name: str) -> str:
     if (path / "identity").exists():
         return f"{name} is the directory of a tenure member: start the member, and import from its Redis address"
     dumps = sorted([*path.glob("*.rdb"), *path.glob("*.rdb.gz")])
-    return f"{name} is a directory: name a dump file" + (f", such as {dumps[0]}" if dumps else "")
+    return f"{name} is a directory: specify a dump file" + (f", such as {dumps[0]}" if dumps else "")

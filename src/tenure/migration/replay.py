@@ -129,7 +129,7 @@ class Replay:
                 elif error := oversized(self._target, [command]):
                     self._skip(name, error)
                 elif sent_bytes(command) > MAX_COMMAND_BYTES:
-                    self._skip(name, f"it has more than {MAX_COMMAND_BYTES >> 20} MiB")
+                    self._skip(name, f"it is larger than {MAX_COMMAND_BYTES >> 20} MiB")
                 else:
                     self.exact = self.exact and not sets_field_ttls(command)
                     position = Checkpoint(self._replication_id, offset, self._database)

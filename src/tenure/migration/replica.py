@@ -27,7 +27,7 @@ ACKNOWLEDGE_S = 0.1
 def no_space(what: str, error: OSError) -> MigrationError:
     """Return the error for a failed write to a temporary file."""
     return MigrationError(
-        f"cannot store {what} in {tempfile.gettempdir()} ({error.strerror}): set TMPDIR to a folder with more room"
+        f"cannot store {what} in {tempfile.gettempdir()} ({error.strerror}): set TMPDIR to a directory with more space"
     )
 
 
@@ -177,7 +177,7 @@ class Replica:
                 progress.advance(size)
                 left -= size
         else:
-            raise MigrationError(f"{self._connection.name} sends no dump, but {header!r}")
+            raise MigrationError(f"{self._connection.name} sent {header!r} instead of a dump")
 
     def start(self) -> None:
         """Start receiving the source's writes."""

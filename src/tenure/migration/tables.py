@@ -71,7 +71,7 @@ class Endpoint:
                 self._note_throttling(error, deadline)
             else:
                 if operation in ANSWERS and ANSWERS[operation] not in response:
-                    raise MigrationError(f"{self.url} does not answer as DynamoDB does: check the address and its port")
+                    raise MigrationError(f"{self.url} does not respond like DynamoDB: check the address and its port")
                 return response
 
     def _note_throttling(self, error: ClientError, give_up: float) -> None:
@@ -82,7 +82,7 @@ class Endpoint:
             ) from error
         if not self._has_throttled:
             self._has_throttled = True
-            self._progress.note(f"{self.url} throttles requests, so the copy slows down ({error})")
+            self._progress.note(f"{self.url} is throttling requests, so the copy slows down ({error})")
 
     def pages(self, operation: str, last: str, start: str, **request: Any) -> Iterator[Any]:
         """Yield the pages of a listing, passing each response's `last` field as the next request's `start`."""
@@ -111,7 +111,7 @@ def copy_tables(
         if not names and not allow_empty:
             raise NothingFound(
                 f"{source.url} has no table in region {source.region}: check the address, and use the region and the "
-                "access key of your programs, by --source-profile or AWS_DEFAULT_REGION"
+                "access key that your programs use, via --source-profile or AWS_DEFAULT_REGION"
             )
         tables = [TableCopy(source, target, name, progress, report) for name in dict.fromkeys(names)]
         for table in tables:
@@ -212,7 +212,7 @@ class TableCopy:
             if table is None or table["TableStatus"] == "CREATING":
                 continue
             if key_types(table) != self._key_types:
-                raise MigrationError(f"table {self._name} has another primary key at {self._target.url}: delete it")
+                raise MigrationError(f"table {self._name} has a different primary key at {self._target.url}: delete it")
             return
 
     def _describe_target(self) -> Any:
@@ -228,7 +228,7 @@ class TableCopy:
                 elif existing == canonical(item):
                     self._report.copied += 1
                 else:
-                    self._report.refused[self._label(item)] = "the target has another item; --replace overwrites it"
+                    self._report.refused[self._label(item)] = "the target has a different item; --replace overwrites it"
             for start in range(0, len(wanted), WRITE_BATCH):
                 self._write(wanted[start : start + WRITE_BATCH])
 
@@ -249,7 +249,7 @@ class TableCopy:
         if wanted["TimeToLiveStatus"] in ("ENABLED", "ENABLING") and actual["TimeToLiveStatus"] == "DISABLED":
             setting = {"Enabled": True, "AttributeName": wanted["AttributeName"]}
             if "Error" in self._target.call("update_time_to_live", **request, TimeToLiveSpecification=setting):
-                reason = f"{self._target.url} has no UpdateTimeToLive, so items never expire there"
+                reason = f"{self._target.url} does not support UpdateTimeToLive, so items never expire there"
                 self._report.refused[f"the time to live of table {self._name}"] = reason
 
     def _key(self, item: Item) -> Item:

@@ -19,7 +19,7 @@ __all__: list[str] = []
 CHECKPOINT = b"tenure:import:checkpoint"  # in database 0 of a target that follows another server
 COPYING = b"copying"  # placeholder checkpoint while the data matches no replication offset
 UNFINISHED = "an import with --follow has not switched over, so writes may be missing and some keys do not expire"
-FINISH_IT = "switch over, after running `tenure import --follow` again if it has ended"
+FINISH_IT = "switch over (if `tenure import --follow` has exited, run it again first)"
 
 
 def has_unfinished_import(engine: object) -> bool:

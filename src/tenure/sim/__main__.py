@@ -42,7 +42,7 @@ def assignments(changes: list[str]) -> dict[str, int]:
     for change in changes:
         name, _, value = change.partition("=")
         if name not in fields:
-            raise SystemExit(f"no such field of a profile: {name}")
+            raise SystemExit(f"unknown profile field: {name}")
         values[name] = int(value)
     return values
 
@@ -198,14 +198,14 @@ def add_world(parser: argparse.ArgumentParser, profile: str, operations: int) ->
     """Add the options of every command that runs seeds."""
     parser.add_argument("--profile", choices=[*sorted(PROFILES), RANDOM, RANDOM_GRANTS], default=profile)
     parser.add_argument("--operations", type=int, default=operations, help="client operations per seed")
-    parser.add_argument("--guards-off", default="", metavar="H12,...", help=f"of {', '.join([*GUARDS, *PLANTED])}")
+    parser.add_argument("--guards-off", default="", metavar="H12,...", help=f"any of {', '.join([*GUARDS, *PLANTED])}")
     parser.add_argument("--set", action="append", default=[], metavar="FIELD=INTEGER", help="change the profile")
     parser.add_argument("--no-invariants", action="store_true", help="check only the clients' history")
-    parser.add_argument("--workload", default="", metavar="MODULE:NAME", help="a state machine of your own")
+    parser.add_argument("--workload", default="", metavar="MODULE:NAME", help="run your own state machine")
     parser.add_argument("--trace", action="store_true", help="print the last events before a violation")
     parser.add_argument("--json", metavar="FILE", help="write the coverage to this file")
     parser.add_argument(
-        "--shrink-seconds", type=float, default=20.0, help="time limit for shrinking a failing run; 0: do not shrink"
+        "--shrink-seconds", type=float, default=20.0, help="time limit for shrinking a failing run; 0 disables it"
     )
 
 
@@ -225,11 +225,11 @@ def main(arguments: list[str] | None = None) -> int:
     long_parser.add_argument("--max-seconds", type=float, default=24 * 3600.0, help="give up after this long")
     add_world(long_parser, RANDOM, 5_000)
     guards_parser = commands.add_parser("guards", help="print, for every hazard, what its guard prevents")
-    guards_parser.add_argument("--only", default="", metavar="H01,...", help="these hazards")
+    guards_parser.add_argument("--only", default="", metavar="H01,...", help="run only these hazards")
     guards_parser.add_argument(
-        "--seeds", type=int, default=WITH_GUARD_SEEDS, help="runs with the guard, for each hazard"
+        "--seeds", type=int, default=WITH_GUARD_SEEDS, help="number of runs per hazard with the guard on"
     )
-    guards_parser.add_argument("--json", metavar="FILE", help="write the table")
+    guards_parser.add_argument("--json", metavar="FILE", help="write the table to this file")
     if not argv or (argv[0] not in commands.choices and argv[0] not in ("-h", "--help")):
         argv.insert(0, "run")
     options = parser.parse_args(argv)

@@ -324,7 +324,7 @@ SEARCHES: dict[str, tuple[str, int]] = {"all": ("nothing", 1), "echo": ("nothing
 def main(arguments: list[str] | None = None) -> int:
     """Run the command. Returns 1 if a result is not the expected one."""
     parser = argparse.ArgumentParser(prog="python -m tenure.sim.founding", description=__doc__)
-    parser.add_argument("--terms", type=int, default=2, help="how far terms may rise, with every rule")
+    parser.add_argument("--terms", type=int, default=2, help="the highest term to explore with all rules on")
     parser.add_argument("--disks", type=int, default=1, help="how many disks may be lost")
     options = parser.parse_args(arguments)
     as_expected = True

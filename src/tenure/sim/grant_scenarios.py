@@ -47,7 +47,7 @@ GRANT_SCENARIOS: dict[str, Scenario] = {
         until_ns=9 * S,
     ),
     "H37": Scenario(
-        hazard="promises are released while a grant stands",
+        hazard="promises are released while a grant is valid",
         idea="a holder is cut off just before the leader hands over",
         profile=replace(_FIVE, pre_vote=True, stray_percent=30),
         breaks=(LACKS,),
@@ -67,8 +67,8 @@ GRANT_SCENARIOS: dict[str, Scenario] = {
         operations=10_000,
     ),
     "H39": Scenario(
-        hazard="a grant answers a reading of an earlier process",
-        idea="grants are held up while their receivers reboot, and followers are cut off",
+        hazard="a grant is based on a clock reading from before a restart",
+        idea="grants are delayed while their receivers reboot, and followers are cut off",
         profile=replace(_CUT_OFF, hold_ppm=100_000, crash_every_ns=1 * S, down_max_ns=100 * MS),
         breaks=(LACKS,),
     ),
@@ -80,13 +80,13 @@ GRANT_SCENARIOS: dict[str, Scenario] = {
         history=False,
     ),
     "H41": Scenario(
-        hazard="a member gets a grant although it lacks what was shown before",
+        hazard="a member gets a grant although it lacks entries that readers have seen",
         idea="followers lose appends, and ask for grants again and again",
         profile=replace(_READ, pre_vote=True, grants_wanted_ns=100 * MS, drop_ppm=100_000, delay_max_ns=10 * MS),
         breaks=(LACKS,),
     ),
     "H42": Scenario(
-        hazard="a member votes while a grant that it gave stands",
+        hazard="a member votes while a grant that it gave is valid",
         idea="the lease of an idle group rests on the holder alone, and the third member returns with a higher term",
         profile=replace(_READ, clients=_READ.readers),
         breaks=(LACKS,),
@@ -100,15 +100,15 @@ GRANT_SCENARIOS: dict[str, Scenario] = {
         until_ns=8 * S,
     ),
     "H43": Scenario(
-        hazard="a grant arrives after its end was reported",
-        idea="followers want grants for moments only, and messages overtake each other",
+        hazard="a grant arrives after its holder reported giving it up",
+        idea="followers want grants only briefly, and messages overtake each other",
         profile=replace(
             _READ, pre_vote=True, grants_wanted_ns=30 * MS, hold_ppm=200_000, hold_max_ns=100 * MS, drop_ppm=50_000
         ),
         breaks=(LACKS,),
     ),
     "H44": Scenario(
-        hazard="a holder is removed while its grant stands",
+        hazard="a holder is removed while its grant is valid",
         idea="members come and go",
         profile=replace(_FIVE, pre_vote=True, spares=1, least_voters=3, change_every_ns=1 * S),
         breaks=(LACKS,),
@@ -121,7 +121,7 @@ GRANT_SCENARIOS: dict[str, Scenario] = {
         history=False,
     ),
     "H46": Scenario(
-        hazard="a member that comes and goes stalls writes again and again",
+        hazard="a flapping member repeatedly stalls writes",
         idea="followers are cut off for half a second, every second or two",
         profile=replace(
             _CUT_OFF, partition_every_ns=1500 * MS, fault_min_ns=400 * MS, fault_max_ns=500 * MS, grant_wait_percent=10

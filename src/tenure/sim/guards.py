@@ -59,7 +59,7 @@ HAZARDS: dict[str, Elsewhere] = {
     ),
     "H24": Elsewhere(
         "the commit index is not durable",
-        "defence in depth: a stored commit index is a lower bound of the true one, so what rests on it is late, never"
+        "defence in depth: a stored commit index is a lower bound of the true one, so its users are late, never"
         " wrong; and reads wait for an entry of the leader's own term (H13), whatever the disk says.",
     ),
     "H25": Elsewhere(
@@ -77,17 +77,17 @@ HAZARDS: dict[str, Elsewhere] = {
     ),
     "H30": Elsewhere(
         "a Python callback runs seconds after the engine's check",
-        "concerns the Python edge of coordinators, which the simulator does not have",
+        "concerns the Python layer of coordinators, which the simulator does not have",
         (f"{_COORDINATOR}test_h30_no_lease_for_a_member_that_leads_no_more_although_the_callback_is_late",),
     ),
     "H31": Elsewhere(
-        "a forked child reads a copy of the word",
+        "a forked child reads a copy of the lease word",
         "concerns processes, which the simulator does not have",
         ("tests/unit/core/test_lease.py::test_h31_a_forked_child_finds_every_lease_closed",),
     ),
     "H33": Elsewhere(
-        "the first member of a group that grew loses its disk and begins a group of one",
-        "until the two groups meet nothing can tell: what is tested is that neither takes over the other's log then",
+        "the first member of a group that grew loses its disk and starts a single-member group",
+        "undetectable until the two groups meet; the test checks that neither then takes over the other's log",
         ("tests/unit/raft/test_founding.py::test_h33_a_group_begun_anew_is_another_one",),
     ),
     "H47": Elsewhere(
@@ -103,20 +103,20 @@ _LOST = "tests/integration/redis/test_lost_leaders.py::"
 HAZARDS |= {
     "S02": Elsewhere(
         "an atomic write is half undone, or changes the tree and not the log",
-        "nothing to switch off: every run with a store compares the members' states at every index, and the leader"
-        " has what it wrote there, the others what the log says",
+        "nothing to switch off: every run with a store compares the members' states at every index, where the leader's"
+        " comes from its own writes and the others' from the log",
         (f"{_STORE}test_store.py::test_a_follower_that_applies_is_what_the_leader_evaluated",),
     ),
     "S03": Elsewhere(
         "two atomic writes share a version, and an update is lost",
-        "nothing to switch off: the tellers of simulated banks send transactions that rest on versions",
+        "nothing to switch off: the simulated bank workload sends transactions that depend on versions",
         (
             f"{_STORE}test_transaction.py::test_a_key_that_was_read_and_has_changed_is_a_conflict",
             "tests/integration/coordinator/test_serializability.py",
         ),
     ),
     "S08": Elsewhere(
-        "a large atomic write is seen in part",
+        "a large atomic write is partially visible",
         "an atomic write is one entry, however large: every read of a run with a store checks three keys of one write",
         ("tests/simulation/test_store.py::test_the_leader_decides_in_every_world",),
     ),
@@ -135,7 +135,7 @@ HAZARDS |= {
     ),
     "S12": Elsewhere(
         "a blocked request is served twice or lost when leadership moves",
-        "the simulator's clients wait for no keys",
+        "the simulator's clients never block on keys",
         ("tests/integration/redis/test_blocking.py::test_every_element_is_delivered_once_while_leaders_move",),
     ),
     "S13": Elsewhere(
@@ -145,12 +145,12 @@ HAZARDS |= {
     ),
     "S15": Elsewhere(
         "a request that a lost leader executed is reported as refused by its successors",
-        "the simulator's clients ask members themselves: no host passes their requests on",
+        "the simulator's clients contact members directly, so no request is forwarded",
         (f"{_LOST}test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one",),
     ),
     "S16": Elsewhere(
-        "a read that is made again shows what its own connection asked for after it",
-        "the simulator's clients have one request under way at a time",
+        "a retried read sees a later write from its own connection",
+        "the simulator's clients have one request in flight at a time",
         (
             f"{_LOST}test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was_lost",
             f"{_LOST}test_a_read_at_a_leader_has_the_outcome_of_the_write_behind_it",
@@ -158,7 +158,7 @@ HAZARDS |= {
     ),
     "S17": Elsewhere(
         "elapsed time is lost when all processes restart, or all machines were off",
-        "nothing to switch off: what is lost then is what the directory and the wall clocks know",
+        "nothing to switch off: the time is recovered from the directory and the wall clocks",
         ("tests/simulation/test_group_time.py::test_s17_idle_time_and_downtime_count_towards_the_group_time",),
     ),
     "S18": Elsewhere(
@@ -259,7 +259,7 @@ def _check_frozen_clock(name: str, begun: float) -> Row:
     return Row(
         id=name,
         hazard="a hypervisor stops every guest clock",
-        world=f"{whose} clock stands still while its process runs on, cut off from the others",
+        world=f"{whose} clock stops while its process keeps running, cut off from the others",
         runs_with=1,
         breaks=breaks,
         seed=seed,

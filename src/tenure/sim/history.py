@@ -129,7 +129,7 @@ def complaint(operation: Operation) -> str | None:
     elif status not in ("fail", "unknown"):
         return "status must be ok, fail or unknown"
     if ret_ns is not None and ret_ns < operation.call_ns:
-        return "ret_ns lies before call_ns"
+        return "ret_ns must not be before call_ns"
     return complaint_about_meaning(operation.op, operation.value, operation.out, status == "ok")
 
 
@@ -153,7 +153,7 @@ def complaint_about_meaning(op: str, value: object, out: object, answered: bool)
         if not isinstance(value, tuple) or len(value) != 2:
             return "value of cas must be [expected, new]"
         if (value[0] is not None and not is_value(value[0])) or not is_value(value[1]):
-            return "value of cas must be [text, 64-bit integer or null; text or 64-bit integer]"
+            return "value of cas must be [string, 64-bit integer or null; string or 64-bit integer]"
         if answered and type(out) is not bool:
             return "out of cas must be true or false"
     elif op == "del":

@@ -103,7 +103,7 @@ class Report:
     violation: Violation | None
 
     def __bool__(self) -> bool:
-        raise TypeError("a report is not true or false: compare its verdict")
+        raise TypeError("a report has no truth value: compare its verdict")
 
 
 class Interner:
@@ -231,7 +231,7 @@ def encode(operations: Sequence[Operation], interner: Interner, keys: dict[str, 
 def refuse_large_counters(counted: dict[int, int], large: dict[int, int], records: Sequence[int]) -> None:
     """Refuse counters beyond 2^60, where the checker's arithmetic is no longer exact."""
     for key in counted.keys() & large.keys():
-        raise HistoryError("a key that is counted holds an integer beyond 2^60 on either side", line=large[key])
+        raise HistoryError("an incremented key holds an integer beyond 2^60 in magnitude", line=large[key])
     if not counted:
         return
     largest: dict[int, int] = {}
@@ -244,7 +244,7 @@ def refuse_large_counters(counted: dict[int, int], large: dict[int, int], record
     for key, total in counted.items():
         if total + largest.get(key, 0) >= compiled.INTEGER_BOUND:
             first = next(offset for offset in range(0, len(records), 8) if records[offset] == key)
-            raise HistoryError("the increments of a key may sum up beyond 2^60", line=first // 8 + 1)
+            raise HistoryError("the increments of a key may add up to a value beyond 2^60", line=first // 8 + 1)
 
 
 def explain(operations: Sequence[Operation], key: str, stuck: int, state: str, prefix: list[int]) -> Violation:

@@ -131,7 +131,7 @@ def state_of(value: object, depth: int = 0, other: Callable[[object], object] | 
     if value is None or isinstance(value, bool | int | float | str | bytes):
         return value
     if depth > MAX_DEPTH:
-        raise TypeError("the machine's state is nested too deeply, or in a circle: give it a method state_hash")
+        raise TypeError("the machine's state is cyclic or nested too deeply: give it a state_hash method")
     if isinstance(value, bytearray):
         return bytes(value)
     if isinstance(value, list | tuple | collections.deque):
@@ -145,7 +145,7 @@ def state_of(value: object, depth: int = 0, other: Callable[[object], object] | 
     if fields is None or callable(value):
         if other is not None:
             return other(value)
-        raise TypeError(f"no way to compare a {type(value).__name__}: give the machine a method state_hash")
+        raise TypeError(f"cannot compare a {type(value).__name__}: give the machine a state_hash method")
     return [type(value).__name__, state_of(fields, depth + 1, other)]
 
 

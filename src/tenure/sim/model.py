@@ -141,7 +141,7 @@ WORLDS: dict[str, World] = {
     "grants": World("grants, elections, leaders that give up", grants=UNLIMITED, step_downs=True),
     "grants-restart": World("grants and restarts", terms=1, grants=UNLIMITED, restarts=UNLIMITED),
     "grants-bounds": World(
-        "a giver restarts, and bounds are not yet durable", log=1, writes=0, grants=1, restarts=1, bound_unsaved=True
+        "a grantor restarts, and bounds are not yet durable", log=1, writes=0, grants=1, restarts=1, bound_unsaved=True
     ),
     "grants-aside": World(
         "a holder that no election needs",
@@ -200,13 +200,13 @@ LONG_WORLDS: dict[str, World] = {
 GAPS: dict[str, Gap] = {
     "H01": Gap("a promise counts from the receipt of the reply", "core", "commit-under-lease"),
     "H02": Gap("no deadline is compared; leadership is taken for a lease", "core", "commit-under-lease"),
-    "H03-word": Gap("TimeoutNow leaves while the word stands", "core", "commit-under-lease"),
-    "H03-resume": Gap("after an aborted transfer the leader goes on in its term", "core", "commit-under-lease"),
-    "H03-late": Gap("a release is worth any term, a late TimeoutNow is heeded", "terms", "commit-under-lease"),
+    "H03-word": Gap("TimeoutNow is sent while the lease is valid", "core", "commit-under-lease"),
+    "H03-resume": Gap("after an aborted transfer the leader continues in its term", "core", "commit-under-lease"),
+    "H03-late": Gap("a release applies to any term; a late TimeoutNow is obeyed", "terms", "commit-under-lease"),
     "H04-wait": Gap("a restarted member has forgotten its promise", "core", "commit-under-lease"),
     "H04-bound": Gap("a promise is made before its bound is durable", "bounds", "commit-under-lease"),
     "H04-wiped": Gap("an emptied directory counts as one that never joined", "core", "commit-under-lease"),
-    "H05": Gap("a promise goes with the knowledge of a leader", "core", "commit-under-lease"),
+    "H05": Gap("forgetting the leader also drops the promise", "core", "commit-under-lease"),
     "H06": Gap("time is counted in ticks, and a tick can be missed", "core", "commit-under-lease"),
     "H07": Gap("a reply counts for what was asked, not for what was promised", "bounds", "commit-under-lease"),
     "H08": Gap("a promise runs from a clock reading older than the message", "clocks", "commit-under-lease"),
@@ -215,9 +215,9 @@ GAPS: dict[str, Gap] = {
     "H12": Gap("a message carries a commit index that its leader has not applied", "core", "holder-behind"),
     "H13": Gap("a leader has a lease before its own first entry is applied", "core", "holder-behind"),
     "H14": Gap("a sole voter's lease has no end, and outlives the growth to three", "grow", "commit-under-lease"),
-    "H15": Gap("a removed leader keeps its office and counts its own acknowledgement", "pair", "commit-under-lease"),
+    "H15": Gap("a removed leader keeps leading and counts its own acknowledgement", "pair", "commit-under-lease"),
     "H16-half": Gap("one half of a joint configuration is enough", "shrink", "commit-under-lease"),
-    "H16-switch": Gap("a switch of configuration does not compute the lease anew", "grow", "commit-under-lease"),
+    "H16-switch": Gap("a configuration change does not recompute the lease", "grow", "commit-under-lease"),
     "H17-applied": Gap("a change is proposed before the former is applied", "removals", "commit-under-lease"),
     "H17-carried": Gap("a change's append does not carry the former's commit", "removals", "commit-under-lease"),
     "H17-campaign": Gap("a member with a committed, unapplied change campaigns", "removals", "commit-under-lease"),
@@ -230,13 +230,13 @@ GAPS: dict[str, Gap] = {
     "H20": Gap("a late extension does not compare the word's generation", "late", "commit-under-lease"),
     "H21": Gap("the applied index is loaded before the word", "reader", "stale-read"),
     "H36": Gap("a grant is longer than what is left of the lease", "grants-aside", "grant-behind"),
-    "H37": Gap("promises are released while a grant stands", "grants-aside", "grant-behind"),
+    "H37": Gap("promises are released while a grant is valid", "grants-aside", "grant-behind"),
     "H38": Gap("a holder reads what it has applied, although it has received more", "grants", "grant-behind"),
     "H39": Gap("a holder accepts a grant for a reading from before its restart", "grants-restart", "grant-behind"),
     "H41-first": Gap("a member gets a grant although it lacks what was shown", "grants", "grant-behind"),
     "H41-applied": Gap("a member gets a grant although it lacks what is committed", "grants", "grant-behind"),
     "H41-later": Gap("a leader commits what a holder has not received", "grants", "grant-behind"),
-    "H42-vote": Gap("a giver votes while its grant stands", "grants", "grant-behind"),
+    "H42-vote": Gap("a grantor votes while its grant is valid", "grants", "grant-behind"),
     "H42-bound": Gap("a grant is given before its bound is durable", "grants-bounds", "grant-behind"),
     "H43": Gap("a grant is accepted after its end was reported", "grants", "grant-behind"),
     "H44": Gap("a holder is removed, and its grant is forgotten", "grants-removal", "grant-behind"),
@@ -333,13 +333,13 @@ def _changed(world: World, changes: list[str]) -> World:
     for change in changes:
         name, _, value = change.partition("=")
         if name not in kinds:
-            raise SystemExit(f"no such field of a world: {name}")
+            raise SystemExit(f"unknown world field: {name}")
         if name == "change_kinds":
             values[name] = tuple(filter(None, value.split(",")))
             if unknown := set(filter(None, value.split(","))) - set(CHANGES):
-                raise SystemExit(f"no such change: {', '.join(sorted(unknown))}; there are {', '.join(CHANGES)}")
+                raise SystemExit(f"no such change: {', '.join(sorted(unknown))}; choose from {', '.join(CHANGES)}")
         elif not value.isdecimal():
-            raise SystemExit(f"{name} is a number")
+            raise SystemExit(f"{name} must be a number")
         else:
             values[name] = bool(int(value)) if kinds[name] == "bool" else int(value)
     return dataclasses.replace(world, **values)  # type: ignore[arg-type]
@@ -391,7 +391,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument(
         "--gap", action="append", choices=GAPS, help="search only these gaps, in their own worlds or in --world"
     )
-    parser.add_argument("--long", action="store_true", help="the larger worlds instead: minutes, and some gigabytes")
+    parser.add_argument("--long", action="store_true", help="search the larger worlds (takes minutes and gigabytes)")
     parser.add_argument("--set", action="append", default=[], metavar="FIELD=NUMBER", help="change the worlds' bounds")
     parser.add_argument("--most-states", type=int, metavar="N", help="stop a search after N states")
     parser.add_argument(

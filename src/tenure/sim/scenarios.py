@@ -125,7 +125,7 @@ SCENARIOS: dict[str, Scenario] = {
     ),
     "H04": Scenario(
         hazard="a restarted member forgot its promise",
-        idea="followers crash and come back at once while the leader is cut off from the others",
+        idea="followers crash and restart immediately while the leader is cut off from the others",
         profile=dataclasses.replace(
             _OPEN,
             crash_every_ns=800 * MS,
@@ -225,8 +225,8 @@ SCENARIOS: dict[str, Scenario] = {
         ),
     ),
     "H14": Scenario(
-        hazard="a single voter taken for this member",
-        idea="members are removed until one votes, also by joint configurations; a member that was cut off keeps "
+        hazard="a member assumes that it is the sole voter",
+        idea="members are removed until one voter is left, sometimes jointly; a member that was cut off keeps "
         "serving reads",
         profile=dataclasses.replace(
             _READ_INDEX,
@@ -279,7 +279,7 @@ SCENARIOS: dict[str, Scenario] = {
     ),
     "H18": Scenario(
         hazard="acknowledgements of a member since removed and added again",
-        idea="the only member whose promises count is removed, loses its disk, and is added again without a memory",
+        idea="the only member whose promises count is removed, loses its disk, and is added again with no state",
         profile=dataclasses.replace(_STEADY, election_ticks=40),
         faults=(
             *first_leads(3),
@@ -322,14 +322,14 @@ SCENARIOS: dict[str, Scenario] = {
         breaks=(READ_INDEX,),
     ),
     "H23": Scenario(
-        hazard="a read joins a round that has already left",
+        hazard="a read joins a round that was already sent",
         idea="the same, with reads that come while an earlier one still waits",
         profile=_READ_INDEX,
         breaks=(READ_INDEX,),
     ),
     "H26": Scenario(
-        hazard="the leader's disk is dead but its heartbeats go on",
-        idea="the leader's disk stands still for 18 s; some write must end well within 8 s",
+        hazard="the leader's disk is dead but its heartbeats continue",
+        idea="the leader's disk stalls for 18 s; some write must succeed within 8 s",
         profile=dataclasses.replace(
             PROFILES["calm"],
             disk_stall_every_ns=40 * S,
@@ -344,7 +344,7 @@ SCENARIOS: dict[str, Scenario] = {
         history=False,
     ),
     "H27": Scenario(
-        hazard="a vote taken for a promise",
+        hazard="a vote mistaken for a promise",
         idea="votes arrive up to three seconds after the election, at a leader that is cut off by then",
         profile=dataclasses.replace(
             _OPEN,
@@ -360,7 +360,7 @@ SCENARIOS: dict[str, Scenario] = {
     ),
     "H29": Scenario(
         hazard="promises so long that failover suffers",
-        idea="leaders die for 15 s; some write must end well within 6 s. Without: a promise of ten election timeouts",
+        idea="leaders die for 15 s; some write must succeed within 6 s. Without: a promise of ten election timeouts",
         profile=_DYING_LEADERS,
         without=dataclasses.replace(_DYING_LEADERS, promise_ns=9_900 * MS),
         breaks=(NO_WRITE,),
@@ -379,7 +379,7 @@ SCENARIOS: dict[str, Scenario] = {
         until_ns=9 * S,
     ),
     "H34": Scenario(
-        hazard="a wiped voter votes at once",
+        hazard="a wiped voter votes immediately",
         idea="the leader's lease rests on one follower, which loses its disk and is asked for its vote",
         profile=_FOUNDED,
         faults=(
@@ -392,7 +392,7 @@ SCENARIOS: dict[str, Scenario] = {
         until_ns=9 * S,
     ),
     "H35": Scenario(
-        hazard="a directory put back from a copy",
+        hazard="a directory restored from a copy",
         idea="the only follower that has everything is started on an old copy of its directory; the leader is cut off",
         profile=dataclasses.replace(_FOUNDED, readers=1, clients=8, read_percent=70),
         faults=(
@@ -406,8 +406,8 @@ SCENARIOS: dict[str, Scenario] = {
         until_ns=9 * S,
     ),
     "H65": Scenario(
-        hazard="the leader and the member that asks for a read are taken for a quorum",
-        idea="a leader is cut off with one companion, which goes on reading while the others elect a successor",
+        hazard="the leader and the member that asks for a read are mistaken for a quorum",
+        idea="a leader is cut off with one companion, which keeps reading while the others elect a successor",
         profile=PROFILES["companions"],
         breaks=(READ_INDEX,),
         operations=6_000,
@@ -429,41 +429,41 @@ _DECIDING = dataclasses.replace(PROFILES["retries"], store=True)
 SCENARIOS |= {
     "S01": Scenario(
         hazard="a new leader evaluates before it has applied what it inherited",
-        idea="leaders crash and hand over while clients count",
+        idea="leaders crash and hand over while clients increment counters",
         profile=_DECIDING,
         breaks=(),
         operations=3_000,
     ),
     "S04": Scenario(
-        hazard="what the log did not take stays in the head",
+        hazard="changes that the log rejected stay in the leader's uncommitted state",
         idea="proposals are refused while leadership is handed over",
         profile=_DECIDING,
         breaks=(),
         operations=3_000,
     ),
     "S05": Scenario(
-        hazard="an answer that changed nothing leaves without proof that this member still leads",
-        idea="a leader is cut off just as it hands over, and clients go on asking it",
+        hazard="an answer that changed nothing is sent without proof that this member still leads",
+        idea="a leader is cut off just as it hands over, and clients keep using it",
         profile=dataclasses.replace(SCENARIOS["H03"].profile, store=True),
         breaks=(),
         operations=6_000,
     ),
     "S06": Scenario(
-        hazard="an answer leaves before what it has seen is committed",
-        idea="reads are decided between writes that are still on their way",
+        hazard="an answer is sent before the data that it read is committed",
+        idea="reads are decided between writes that are still in flight",
         profile=_DECIDING,
         breaks=(),
         operations=3_000,
     ),
     "S07": Scenario(
-        hazard="a deposed leader keeps what it evaluated, and goes on with it when it leads again",
+        hazard="a deposed leader keeps what it evaluated, and reuses it when it leads again",
         idea="leadership comes and goes",
         profile=_DECIDING,
         breaks=(),
         operations=3_000,
     ),
     "S11": Scenario(
-        hazard="a repeated request is carried out twice",
+        hazard="a retried request is executed twice",
         idea="answers are lost, and clients ask again, elsewhere and after crashes",
         profile=_DECIDING,
         breaks=(),
@@ -479,7 +479,7 @@ SCENARIOS |= {
     ),
     "S19": Scenario(
         hazard="a write that was answered as changing nothing takes effect by a late copy",
-        idea="writes are held up on their way, and arrive after their repetitions were answered",
+        idea="writes are delayed, and arrive after their retries were answered",
         profile=dataclasses.replace(
             PROFILES["calm"],
             store=True,

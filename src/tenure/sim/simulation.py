@@ -296,7 +296,7 @@ class Simulation:
         if self._is_replay and operations is None and until_ns is None:
             until_ns = self._world.end_ns
         if operations is None and until_ns is None:
-            raise ValueError("say how many operations, or until when")
+            raise ValueError("either operations or until_ns is required")
         simulator = self._simulator
         simulator.run(FOR_EVER_NS if operations is None else operations, FOR_EVER_NS if until_ns is None else until_ns)
         violations: list[Finding] = [InvariantViolation(*fields) for fields in simulator.violations()]

@@ -202,7 +202,7 @@ def options_of(rest: str, known: Iterable[str]) -> dict[str, str]:
     for word in rest.split():
         key, equals, value = word.partition("=")
         if not equals or key not in known:
-            raise BadScenario(f"what is {word!r}?")
+            raise BadScenario(f"unknown option {word!r}")
         options[key] = value
     return options
 
@@ -217,14 +217,14 @@ def read_fault(at_ns: int, text: str) -> Fault | None:
     if kind == "change":
         options = options_of(match["rest"], ("transition",))
         if options.get("transition", "auto") not in TRANSITIONS:
-            raise BadScenario(f"transitions are {', '.join(TRANSITIONS)}")
+            raise BadScenario(f"transition must be one of {', '.join(TRANSITIONS)}")
         changes = [step.strip() for step in (match["changes"] or "").split(",") if step.strip()]
         return Fault.membership(at_ns, member, *changes, transition=options.get("transition", "auto"))
     lasting = LASTING.get(kind, "luck")
     options = options_of(match["rest"], ("other", "to", "direction", "from", "until", lasting, "rate", "reading"))
     direction = options.get("direction", "both")
     if direction not in DIRECTIONS:
-        raise BadScenario(f"directions are {', '.join(DIRECTIONS)}")
+        raise BadScenario(f"direction must be one of {', '.join(DIRECTIONS)}")
     value = options.get(lasting, "0")
     return Fault(
         kind=kind,
@@ -288,7 +288,7 @@ def read_world(options: Mapping[str, str], lines: Iterable[str]) -> Schedule:
     judge, workload = given.pop("judge", "all"), given.pop("workload", "")
     known = {field.name: field.type for field in dataclasses.fields(Profile)}
     if unknown := set(given) - set(known):
-        raise BadScenario(f"no such fields of a profile: {', '.join(sorted(unknown))}")
+        raise BadScenario(f"unknown profile fields: {', '.join(sorted(unknown))}")
     fields: dict[str, Any] = {
         name: value == "True" if known[name] == "bool" else int(value) for name, value in given.items()
     }

@@ -324,5 +324,5 @@ def test_another_address_of_a_member_is_named_as_the_likely_mistake(tmp_path):
     "wrong", [{"password": b"word"}, {"addresses": [("127.0.0.1", 1)]}, {"addresses": b"a:1"}, {"addresses": 1}]
 )
 def test_a_password_or_an_address_that_is_not_text_is_refused(wrong):
-    with pytest.raises(InvalidArgument, match=f"^{next(iter(wrong))}: expected text"):
+    with pytest.raises(InvalidArgument, match=f"^{next(iter(wrong))}: expected a string"):
         tenure.connect(**{"addresses": "127.0.0.1:1"} | wrong)

@@ -85,7 +85,7 @@ def test_g9_an_export_counts_a_key_that_it_cannot_read_but_no_record_or_cached_r
         store.of(target.name_in(0))[target.name_in(1, "tenure:mine")] = b""
     said = run("export", target.url(1), tmp_path / "part.rdb", exit_code=1)
     assert "1 keys copied, 1 not copied" in said
-    assert "another group than its slot" in said
+    assert "a group that does not own its slot" in said
 
 
 def test_a_store_that_was_founded_empty_has_all_features_at_once(target):

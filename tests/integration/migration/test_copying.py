@@ -177,7 +177,7 @@ def test_keys_of_a_database_that_the_target_lacks_are_refused(start, member):
     source = start("redis-server", "--databases", "20")
     source("MSET near 1 far 2")
     source("MOVE far 17")
-    reason = f"{member.url} has no database 17; to leave the database behind, add --skip-database 17"
+    reason = f"{member.url} has no database 17; to skip the database, add --skip-database 17"
     assert copy(source.url, member) == Report(1, {"b'far' in database 17": reason})
     assert member("KEYS *") == [b"near"]
 
@@ -248,7 +248,7 @@ def test_a_damaged_file_is_refused_with_offset_and_reason_before_anything_is_wri
     at = whole.index(b"\x00\x04name")
     for data, message in (
         (b"", "byte 0: it is not an RDB file"),
-        (whole[: at + 9], f"byte {at}, key b'name': the data ends too early"),
+        (whole[: at + 9], f"byte {at}, key b'name': unexpected end of data"),
         (whole[:at] + b"\x63" + whole[at + 1 :], f"byte {at}: type 99 of RDB version"),
         (whole.replace(b"some-value", b"same-value"), "checksum does not match"),
         (whole + b"*1\r\n$4\r\nPING\r\n", "append-only file"),

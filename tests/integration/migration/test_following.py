@@ -99,7 +99,7 @@ def test_it_survives_broken_links_elections_and_its_own_death(start, cluster, me
             importer = stack.enter_context(Importer(source, member, tmp_path / "second", quiet_s=5))
             importer.wait_for("continuing at")
             importer.send_signal(signal.SIGUSR1)
-            importer.wait_for("clients still write")
+            importer.wait_for("clients are still writing")
         assert importer.wait(HANG_S) == 0
     assert "\n0 keys copied again, 0 deleted" in importer.log.read_text()
     assert source.info("stats")["sync_full"] == 1

@@ -75,7 +75,7 @@ def test_a_copy_of_a_replica_is_complete_only_with_its_primary(primary, replica,
     assert copy(replica.url, member) == Report(1)
     cut_off(primary, replica)
     (reason,) = copy(replica.url, member).refused.values()
-    assert f"does not hear from its primary 127.0.0.1:{primary.port}" in reason
+    assert f"has not heard from its primary 127.0.0.1:{primary.port}" in reason
 
 
 def test_a_copy_reports_a_silent_primary(primary, replica, member, monkeypatch):

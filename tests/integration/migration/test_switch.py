@@ -176,7 +176,7 @@ def test_the_new_sweep_runs_before_the_switch(start, member, sent, monkeypatch):
     monkeypatch.setattr(comparison, "SWEEP_AGAIN_S", 0.01)
     source, notes = start(), Notes()
     source("SET kept 1")
-    steps = (lambda: source("SWAPDB 0 3"), lambda: "all keys are compared again" in notes, sent.clear)
+    steps = (lambda: source("SWAPDB 0 3"), lambda: "all keys have been compared again" in notes, sent.clear)
     assert follow_through(source, member, *steps, notes=notes) == Report(1)
     assert sent[b"SCAN"] == 0
 
@@ -264,7 +264,7 @@ def test_keys_that_expire_do_not_hold_up_the_switch(start, member):
 
     notes = DuringQuiet(lambda: wait_until(lambda: not source("EXISTS brief")))
     assert follow(source, member, write, notes) == Report(1)
-    assert not any("clients still write" in note for note in notes)
+    assert not any("clients are still writing" in note for note in notes)
 
 
 @pytest.mark.parametrize("program", OTHER_PROGRAMS)
@@ -278,4 +278,4 @@ def test_fields_that_expire_do_not_hold_up_the_switch(start, member, program):
     wait_until(lambda: source("DBSIZE") == 1)
     notes = DuringQuiet(lambda: wait_until(lambda: source("DBSIZE") == 0))
     assert follow(source, member, notes=notes, drop_field_ttls=True, allow_empty=True) == Report()
-    assert not any("clients still write" in note for note in notes)
+    assert not any("clients are still writing" in note for note in notes)

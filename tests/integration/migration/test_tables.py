@@ -135,7 +135,7 @@ def test_unprocessed_items_are_sent_again_and_a_lost_one_is_reported(clients):
 def test_a_table_with_another_key_is_refused(clients):
     create_plain(clients[0])
     create_plain(clients[1], AttributeDefinitions=attributes(id="N"))
-    with pytest.raises(MigrationError, match="another primary key"):
+    with pytest.raises(MigrationError, match="a different primary key"):
         copy(*clients)
 
 
@@ -208,7 +208,7 @@ def test_a_copy_goes_on_after_throttling(clients, standing_in):
     notes = Notes()
     assert standing_in(throttle, throttle, notes) == Report(1)
     assert not any(refusals.values())
-    assert ["throttles" in note for note in notes] == [True, True]
+    assert ["is throttling" in note for note in notes] == [True, True]
 
 
 def test_throttling_without_end_names_the_remedy(standing_in, monkeypatch):
@@ -234,5 +234,5 @@ def test_a_source_without_tables_is_no_success(clients, standing_in):
 
 
 def test_another_web_server_is_named_as_such(standing_in):
-    with pytest.raises(MigrationError, match="does not answer as DynamoDB does"):
+    with pytest.raises(MigrationError, match="does not respond like DynamoDB"):
         standing_in(lambda _: (200, b"<html>Welcome</html>"))

@@ -127,7 +127,7 @@ def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(sit
     output("restore", file, site.url())
     visit(site.open())
     refused = command("restore", str(file), site.url(), timeout=HANG_S)
-    assert (refused.returncode, "has been used already" in refused.stderr) == (1, True)
+    assert (refused.returncode, "has already been used" in refused.stderr) == (1, True)
 
     output("backup", file := next(files), "--url", site.url())
     members, admin = free_addresses((1, 2, 3)), free_addresses((1, 2, 3))

@@ -187,7 +187,7 @@ def test_a_store_that_one_login_owns_is_shared_after_reassign_owned(site):
     site.sql(f"CREATE ROLE {first} LOGIN IN ROLE app; CREATE ROLE {second} LOGIN IN ROLE app")
     site.sql(f"CREATE SCHEMA @ AUTHORIZATION {first}")
     site.open(url_of(site.server.port, first))["key"] = b"1"
-    with pytest.raises(Unauthorized, match="a role that all your logins are in"):
+    with pytest.raises(Unauthorized, match="all your logins must belong to ROLE"):
         site.open(url_of(site.server.port, second))
     site.sql(f"REASSIGN OWNED BY {first} TO app")
     assert site.open(url_of(site.server.port, second)).increment("key") == 2
@@ -216,7 +216,7 @@ def test_failed_writes_put_no_value_into_the_server_s_log(site, monkeypatch):
     store, instance = site.open(), site.open()._backend.instance
     with psycopg.connect(site.server.url) as slow_commit:
         slow_commit.execute(f"INSERT INTO {site.schema}.log SELECT max(n) + 1, '', '' FROM {site.schema}.log")
-        await_timeout("takes long to commit", store.set, "key", SECRET, may_be_sent=True)
+        await_timeout("is slow to commit", store.set, "key", SECRET, may_be_sent=True)
         slow_commit.rollback()
     site.sql("CREATE FUNCTION @.refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'")
     for table in ("log", "pieces"):

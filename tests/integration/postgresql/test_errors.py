@@ -52,7 +52,7 @@ def test_an_unreachable_server_is_an_outage(site, shared):
     network = site.network()
     network.point()
     store = site.open(network, shared=shared)
-    await_timeout("had no effect.*cannot be reached.*check that it runs", store.set, "key", b"never")
+    await_timeout("had no effect.*cannot be reached.*check that the server is running", store.set, "key", b"never")
     network.point(site.server.port)
     assert store.increment("key") == 1
 
@@ -76,7 +76,7 @@ def test_a_standby_is_refused_until_it_is_promoted(own_site, stack):
     own_site.open()["key"] = b"1"
     standby = stack.enter_context(Server(own_site.server))
     store = own_site.open(standby)
-    await_timeout("is a standby: give the address of the primary", store.get, "key")
+    await_timeout("is a standby: use the address of the primary", store.get, "key")
     standby.promote()
     assert store.increment("key") == 2
 
@@ -93,7 +93,7 @@ def test_a_full_disk_refuses_writes_and_leaves_reads(own_site, stack):
     store["key"] = b"before"
     with pytest.raises(OSError, match="No space"):
         (disk / "ballast").write_bytes(bytes(12 << 20))
-    with pytest.raises(DiskFull, match="make room there"):
+    with pytest.raises(DiskFull, match="free up disk space"):
         store["key"] = os.urandom(100_000)
     assert store["key"] == b"before"
     (disk / "ballast").unlink()

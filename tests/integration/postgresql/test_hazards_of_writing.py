@@ -74,7 +74,7 @@ def test_p01_nor_does_one_that_stops_inside_a_statement_with_megabytes_of_posts(
     wait_until(lambda: site.sql(writing, site.schema) if broken else site.count("log") > rows_before)
     deaf.close(graceful=False)
     if broken:
-        wait_until(lambda: "takes long to commit" in str(error_of(store.set, "key", b"other")))
+        wait_until(lambda: "is slow to commit" in str(error_of(store.set, "key", b"other")))
     else:
         store["key"] = b"other"
     assert connections(store) == 1

@@ -22,7 +22,7 @@ __all__ = ["Command"]
 class Command(BaseCommand):
     """The `run_schedules` management command."""
 
-    help = "Run the schedules of all apps, also with TENURE_SCHEDULES=off. After SIGTERM, wait for the runs under way."
+    help = "Run the schedules of all apps, even with TENURE_SCHEDULES=off. On SIGTERM, wait for runs in progress."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Add the `--name` option."""
