@@ -111,10 +111,11 @@ def of_connecting(text: str, state: str = "") -> ServerError:
     return ServerError(f"the server cannot be reached ({detail}): {UNREACHABLE}")
 
 
-def wrong_option(said: str) -> ServerError:
-    """Return the error for a connection parameter that libpq or the server rejects with the message `said`."""
+def wrong_option(detail: str) -> ServerError:
+    """Return the error for a connection parameter that libpq or the server rejects with the message `detail`."""
     return ServerError(
-        f"a connection parameter is invalid ({said}): correct the URL or the PG* environment variables", InvalidArgument
+        f"a connection parameter is invalid ({detail}): correct the URL or the PG* environment variables",
+        InvalidArgument,
     )
 
 

@@ -290,7 +290,7 @@ class Instance:
         if self.copy.ledger is not None and self.installer.is_due:
             await self.installer.check(is_new_server=False)
         elif self.copy.ledger is None:
-            await self._meet_server()
+            await self._identify_server()
         if self.copy.ledger is not None:
             return
         snapshot = await self.tables.newest_snapshot()
@@ -322,7 +322,7 @@ class Instance:
         await self._switchover.follow(is_read_only=is_read_only and self.terms.address.may_choose_host)
         return session.connections != before
 
-    async def _meet_server(self) -> None:
+    async def _identify_server(self) -> None:
         await self.installer.check(is_new_server=True)
         sent, before = clock.now(), self.servers.present
         server = await self.tables.server()
@@ -445,7 +445,7 @@ class Instance:
             self.tables.session.refuse()
             raise ServerError(STANDBY)
         if reply.identity != self.servers.present.identity:
-            await self._meet_server()
+            await self._identify_server()
             return False
         if reply.outcome in {b"cut", b"lost"}:
             self._drop_copy(is_lost=reply.outcome == b"lost")

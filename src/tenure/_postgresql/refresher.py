@@ -76,7 +76,7 @@ class Refresher:
         elif self._rest is not None and not self._rest.done():
             self._rest.set_result(None)
 
-    def _take_marks(self) -> None:
+    def _collect_demand(self) -> None:
         now, (max_age_s, bits) = now_s(), self._cell.use.take()
         for period_s in {period_of(max_age_s, 0), period_of(math.inf, bits)} - {math.inf}:
             self._periods[period_s] = now + max(min(LINGER_POLLS * period_s, LINGER_S), 2 * period_s)
@@ -91,7 +91,7 @@ class Refresher:
         asked_at, has_failed = -math.inf, False
         try:
             while not self._is_stopped:
-                self._take_marks()
+                self._collect_demand()
                 if self._period_s == math.inf:
                     return
                 # Other calls and processes also refresh the copy, but they might not request these leases.

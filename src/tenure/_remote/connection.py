@@ -61,7 +61,7 @@ class Connection:
                 self._socket = secure
                 self._process.close_in_children(secure)
                 self._heard_at = now_s()
-                self._patiently(secure.do_handshake, False)
+                self._retry_until_deadline(secure.do_handshake, False)
             self._greet(password)
         except BaseException:
             self.close()
@@ -115,14 +115,14 @@ class Connection:
         self._quiet_s = quiet_s
         self._request_bytes = size = len(request)
         try:
-            sent = self._patiently(self._socket.send, request) if size <= WRITE_BYTES else 0
+            sent = self._retry_until_deadline(self._socket.send, request) if size <= WRITE_BYTES else 0
             while sent < size:
-                sent += self._patiently(self._socket.send, request[sent : sent + WRITE_BYTES])
+                sent += self._retry_until_deadline(self._socket.send, request[sent : sent + WRITE_BYTES])
         except (ConnectionError, ssl.SSLEOFError) as error:
             # A member rejects an oversized request after its header and disconnects, but its reply is still readable.
             if is_from_signal_handler(error):
                 raise
-        while data := self._patiently(self._socket.recv, READ_BYTES):
+        while data := self._retry_until_deadline(self._socket.recv, READ_BYTES):
             if replies := self._replies.feed(data):
                 if type(replies[0]) is ReplyError:
                     self._heard_at -= FRESH_S  # the member may close the connection, so check it before the next use
@@ -130,7 +130,7 @@ class Connection:
                 return replies[0]
         raise ConnectionError("the member closed the connection")
 
-    def _patiently(self, call: Callable[[Any], T], argument: object) -> T:
+    def _retry_until_deadline(self, call: Callable[[Any], T], argument: object) -> T:
         """Retry a socket call until it succeeds, the deadline passes, or the member is found unresponsive."""
         left_s = self._deadline - self._heard_at
         while left_s > 0:

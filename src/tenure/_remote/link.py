@@ -314,15 +314,15 @@ class Link:
             return
         undo = self._undoing.pop(tag, None)
         if entry[0].done() and undo is not None and (command := undo(reply)) is not None:
-            self._tell(command)
+            self._send_without_reply(command)
         settle(entry[0], reply)
         del self._tagged[tag]
 
     def _cancel(self, tag: int, _: object) -> None:
         if tag in self._tagged:
-            self._tell([b"TENURE.CANCEL", b"%d" % tag])
+            self._send_without_reply([b"TENURE.CANCEL", b"%d" % tag])
 
-    def _tell(self, arguments: Sequence[bytes]) -> None:
+    def _send_without_reply(self, arguments: Sequence[bytes]) -> None:
         """Send a command and ignore its reply."""
         future = self.loop.create_future()
         future.add_done_callback(asyncio.Future.exception)

@@ -36,12 +36,12 @@ codecs.lookup("idna")
 lookups: PerProcess[dict[tuple[str, int], asyncio.Task[list[Target] | OSError]]] = PerProcess(dict)
 
 
-def set_options(one: _socket.socket) -> None:
+def set_options(sock: _socket.socket) -> None:
     """Enable TCP_NODELAY and TCP keepalives on a new socket."""
-    one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    one.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in KEEPALIVE:
-        one.setsockopt(socket.IPPROTO_TCP, option, value)
+        sock.setsockopt(socket.IPPROTO_TCP, option, value)
 
 
 def resolve(address: tuple[str, int], limit_s: float) -> list[Target]:
@@ -88,18 +88,18 @@ def lookup(address: tuple[str, int]) -> list[Target] | OSError:
 
 
 async def shared_lookup(
-    under_way: dict[tuple[str, int], asyncio.Task[list[Target] | OSError]], address: tuple[str, int]
+    pending: dict[tuple[str, int], asyncio.Task[list[Target] | OSError]], address: tuple[str, int]
 ) -> list[Target] | OSError:
-    if (task := under_way.get(address)) is None:
-        task = under_way[address] = background().spawn(background().aside(lookup, address))
-        background().spawn(forget_later(under_way, address))
+    if (task := pending.get(address)) is None:
+        task = pending[address] = background().spawn(background().aside(lookup, address))
+        background().spawn(forget_later(pending, address))
     return await asyncio.shield(task)
 
 
-async def forget_later(under_way: dict[tuple[str, int], asyncio.Task[Any]], address: tuple[str, int]) -> None:
-    await asyncio.wait([under_way[address]])
+async def forget_later(pending: dict[tuple[str, int], asyncio.Task[Any]], address: tuple[str, int]) -> None:
+    await asyncio.wait([pending[address]])
     await asyncio.sleep(KEPT_S)
-    del under_way[address]
+    del pending[address]
 
 
 def checked(found: list[Target] | OSError) -> list[Target]:

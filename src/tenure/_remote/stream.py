@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 __all__ = ["Stream"]
 
 READ_BYTES = 1 << 16
-UNDER_WAY = (0, errno.EINPROGRESS, errno.EWOULDBLOCK, errno.EINTR)
+IN_PROGRESS = (0, errno.EINPROGRESS, errno.EWOULDBLOCK, errno.EINTR)
 
 
 class Socket(_socket.socket):
@@ -65,7 +65,7 @@ class Stream:
         if tls is not None:
             self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
             self._tls = tls.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
-        if (code := self.socket.connect_ex(target[1])) not in UNDER_WAY:
+        if (code := self.socket.connect_ex(target[1])) not in IN_PROGRESS:
             raise OSError(code, os.strerror(code))
 
     def begin(self) -> None:

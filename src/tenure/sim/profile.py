@@ -418,7 +418,7 @@ PROFILES: dict[str, Profile] = {
 }
 
 
-class _Luck:
+class _Random:
     """A splitmix64 generator, so that a seed gives the same profile on every platform."""
 
     def __init__(self, seed: int) -> None:
@@ -451,9 +451,9 @@ class _Luck:
         return self.between(low, max(low, number))
 
 
-def _beginnings(seed: int, drawn: Profile) -> dict[str, object]:
+def _founding_settings(seed: int, drawn: Profile) -> dict[str, object]:
     """Draw the founding and lost-disk settings from a separate random stream."""
-    rng = _Luck(seed ^ 0x9E3779B97F4A7C15)
+    rng = _Random(seed ^ 0x9E3779B97F4A7C15)
     if not rng.hit(75):
         return {}
     loses_disks = drawn.members >= 3 and rng.hit(60)
@@ -468,7 +468,7 @@ def _beginnings(seed: int, drawn: Profile) -> dict[str, object]:
 
 def random_profile(seed: int) -> Profile:
     """Draw a profile from the seed: a subset of the faults, with random rates and strengths."""
-    rng = _Luck(seed)
+    rng = _Random(seed)
     jumps = rng.hit(20)
     every = {
         "partition": rng.sometimes(80, 800 * MS, 8 * S),
@@ -534,7 +534,7 @@ def random_profile(seed: int) -> Profile:
         clock_jump_max_ns=190 * MS if jumps else 0,
         **{f"{fault}_every_ns": interval for fault, interval in every.items()},  # type: ignore[arg-type]
     )
-    drawn = dataclasses.replace(drawn, **_beginnings(seed, drawn))  # type: ignore[arg-type]
+    drawn = dataclasses.replace(drawn, **_founding_settings(seed, drawn))  # type: ignore[arg-type]
     if not rng.hit(30):
         return drawn
     # Isolate leaders until their leases expire, while their readers stay with them.
