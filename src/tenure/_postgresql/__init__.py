@@ -1,7 +1,7 @@
 """A store whose log is a table in PostgreSQL. Comments cite the rules of docs/internals/design/0020-postgresql.md.
 
     PostgresStore -> InstanceBackend -> Instance -> Tables -> Session -> Connection
-                                           |-> Copy: the store in memory, and the `Ledger` beside it
+                                           |-> Copy: the store in memory, and its `Ledger`
                                            `-> `drafts`: the next row
 
 Each process has one `Instance` of a store, which runs on tenure's background thread. Callers hand it their requests as

@@ -34,9 +34,9 @@ RECENT_S = 1.0  # for this long after a successful statement, the schema is assu
 KEPT_MS = 60_000  # rows stay for at least this long, so that a slow instance need not load everything again
 CUT_ROWS = 5000  # the most rows that one statement deletes
 WRITING = b"SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
-# A statement that uses several tables times out first, so that a deadlock never aborts an administrator's statement.
+# Our multi-table statements time out early, so that a deadlock never aborts an administrator's statement.
 YIELDING = b"SET LOCAL lock_timeout = 500;"
-MAINTENANCE = WRITING + YIELDING + b"SET LOCAL synchronous_commit = local;"  # a wait for a standby has no timeout
+MAINTENANCE = WRITING + YIELDING + b"SET LOCAL synchronous_commit = local;"  # waiting for a standby could hang
 EXCHANGE = (
     b"reply := @.exchange_1(a[1]::bigint, a[2], a[3], a[4]::bigint, a[5]::bigint, a[6], a[7], a[8]::bigint,"
     b" a[9]::bigint[], a[10]::bigint[], a[11]::bigint[], a[12], a[13]::int)"

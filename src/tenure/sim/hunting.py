@@ -33,7 +33,7 @@ class Failure:
     decisions: int  # in the run before shrinking
 
     def scenario(self, *, about: Iterable[str] = (), workload: str = "") -> str:
-        """Return the text of a scenario for the data-driven runner, where it fails until the bug is fixed.
+        """Format the failure as a scenario file: a regression test for the data-driven test runner.
 
         Args:
             about: extra lines for the scenario's opening comment.

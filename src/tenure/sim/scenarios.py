@@ -59,7 +59,7 @@ _OPEN = Profile(
     fault_max_ns=4 * S,
 )
 
-# All reads ask a quorum, and acknowledgements may take seconds.
+# All reads use ReadIndex, and acknowledgements may take seconds.
 _READ_INDEX = dataclasses.replace(
     _OPEN,
     promise_ns=0,
