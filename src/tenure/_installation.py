@@ -11,10 +11,10 @@ from pathlib import Path
 __all__ = ["NO_CORE", "get_include", "has_compiled_core", "require_compiled_core"]
 
 NO_CORE = (
-    "this installation of tenure has no compiled core, so it cannot run a member. Members run on Linux, also in a "
+    "this installation of tenure has no compiled core, so it cannot run a member. Members run on Linux, including in a "
     "container or in WSL; if no compiled wheel fits there, run `pip install .` in tenure's sources. From this "
     'machine, use `tenure.open("tenure://host:port")` or `tenure.connect` with the Redis address of a member. To '
-    "develop without one, set TENURE_URL=memory:// for a store in one process that keeps nothing"
+    "develop without one, set TENURE_URL=memory:// for a temporary in-process store"
 )
 
 

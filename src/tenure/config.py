@@ -337,7 +337,7 @@ class Config:
             return
         promise_ns = round(self.promise_s * NS)
         if promise_ns >= self.election_ticks * self.tick_ns:
-            raise refuse("promise_s", "must be shorter than election_timeout_s, or failover waits for it")
+            raise refuse("promise_s", "must be shorter than election_timeout_s, or it would delay failover")
         if promise_ns > MAX_PROMISE_NS:
             raise refuse("promise_s", f"must be at most {MAX_PROMISE_NS // NS} s")
 
@@ -355,17 +355,17 @@ class Config:
 
     def _check_sizes(self) -> None:
         if self.max_frame_bytes < 2 * self.max_message_bytes:
-            raise refuse("max_frame_bytes", "must hold two messages of max_message_bytes: headers need room too")
+            raise refuse("max_frame_bytes", "must be at least twice max_message_bytes, to allow for headers")
         if self.max_queued_bytes < self.max_frame_bytes:
-            raise refuse("max_queued_bytes", "must hold at least one frame of max_frame_bytes")
+            raise refuse("max_queued_bytes", "must be at least max_frame_bytes")
         if self.segment_bytes < 2 * self.max_message_bytes:
-            raise refuse("segment_bytes", "must hold two messages of max_message_bytes: headers need room too")
+            raise refuse("segment_bytes", "must be at least twice max_message_bytes, to allow for headers")
         if self.max_uncommitted_bytes < self.max_message_bytes:
-            raise refuse("max_uncommitted_bytes", "must hold at least one message of max_message_bytes")
+            raise refuse("max_uncommitted_bytes", "must be at least max_message_bytes")
 
     def _check_eviction(self) -> None:
         if self.eviction_policy not in EVICTION_POLICIES:
-            raise refuse("eviction_policy", f"{self.eviction_policy!r} is none of {', '.join(EVICTION_POLICIES)}")
+            raise refuse("eviction_policy", f"{self.eviction_policy!r} is not one of {', '.join(EVICTION_POLICIES)}")
         databases: object = self.evictable_databases
         if not isinstance(databases, tuple | list | set | frozenset) or not all(
             type(database) is int and 0 <= database < CLIENT_DATABASES for database in databases

@@ -31,7 +31,7 @@ logger = get_logger("tenure")
 T = TypeVar("T")
 
 FOREIGN_NAME = (
-    "%s may belong to another group than this `of(key)`, where other callers look for it: give both one {tag}"
+    "%s may belong to another group, so callers outside this `of(key)` may not find it: use the same {tag} for both"
 )
 
 

@@ -13,7 +13,7 @@ logger = get_logger("tenure")
 
 KEEPS_NOTHING = (
     "the store is memory://, so it keeps nothing when this process ends, and shares no key, lock or limit with "
-    "other processes. In production, set TENURE_URL to a directory, to members or to PostgreSQL"
+    "other processes. In production, set TENURE_URL to a directory, a tenure:// URL or a PostgreSQL URL"
 )
 NO_MEMBER = "a store at memory:// has no `{}`, since it has no members"
 

@@ -95,11 +95,11 @@ class Reopener:
                 return True
             if not self._reopening.is_due(store.engine, cause):
                 return False
-            logger.warning("the member of %s is opened again, since it has failed (%s)", store.engine.directory, cause)
+            logger.warning("the member in %s is being reopened after a failure (%s)", store.engine.directory, cause)
             try:
                 self._open_again(store)
             except (TenureError, OSError, MemoryError, RuntimeError) as error:  # RuntimeError: out of threads
-                logger.error("the member of %s cannot be opened yet: %s", store.engine.directory, error)
+                logger.error("cannot reopen the member in %s yet: %s", store.engine.directory, error)
                 return False
             self._watch(store.engine)
             return True

@@ -109,7 +109,7 @@ def test_a_full_disk_is_forgiven_once_it_has_room(small_disk, shared, obstacles,
         with pytest.raises(MemberFailed, match="make room on its disk") as refusal:
             store["refused"] = b"x"
         assert refusal.value.cause == "disk_full"
-        assert "opened again" not in caplog.text  # without room, an attempt would load the store in vain
+        assert "being reopened" not in caplog.text  # without room, an attempt would load the store in vain
         (small_disk / "filler").unlink()
         comes_back(store)
         assert store.get_many(["first", f"page/{written - 1}", "refused"]) == [b"1", bytes(10_000), None]
@@ -136,7 +136,7 @@ def test_a_failed_sync_is_followed_by_recovery_from_the_files(tmp_path, shared):
 def test_calls_name_the_failure_while_attempts_fail(tmp_path, caplog):
     with tenure.open(tmp_path, config=STABLE) as store:
         fail(store)
-        wait_until(lambda: caplog.text.count("is opened again") >= 2)
+        wait_until(lambda: caplog.text.count("is being reopened") >= 2)
         with pytest.raises(MemberFailed, match="stopped: storage"):
             store.get("a")
         file_faults.clear()
@@ -183,7 +183,7 @@ def test_an_adapter_follows_and_the_failed_members_memory_is_freed(tmp_path):
 def test_a_store_that_is_closed_meanwhile_stays_closed(tmp_path, by_engine, caplog):
     store = tenure.open(tmp_path, config=STABLE)
     fail(store)
-    wait_until(lambda: "cannot be opened yet" in caplog.text)
+    wait_until(lambda: "cannot reopen the member" in caplog.text)
     assert store.engine.state is State.FAILED
     (store.engine if by_engine else store).close()
     file_faults.clear()

@@ -75,7 +75,7 @@ def test_without_a_majority_only_the_first_call_waits(caplog, compute_once):
         assert min(activity.cache_failed_reads.total, activity.cache_failed_writes.total) >= 5
         cluster.start_all()
         cluster.elect(1)
-        wait_until(lambda: "old values may return" in caplog.text, "the probe ends the outage")
+        wait_until(lambda: "old values may be served" in caplog.text, "the probe ends the outage")
         assert (patient.get("a"), patient.set("a", 2)) == (1, True)
 
 

@@ -89,7 +89,7 @@ def test_a_lock_whose_block_goes_on_is_left_to_its_ttl(member, run):
         threading.Thread(target=work, daemon=True).start()
         ready.wait()
     """)
-    assert "the lock 'stock' stays taken until its TTL ends" in said
+    assert "the lock 'stock' stays held until its TTL expires" in said
     with pytest.raises(LockHeld), member.lock("stock", timeout=0):
         pass
 
@@ -158,7 +158,7 @@ def test_a_run_that_the_exit_breaks_is_left_to_another_attempt(member, run):
         threading.Thread(target=broken.wait).start()
         ready.wait()
     """)
-    assert "the exit has interrupted the run" in said
+    assert "shutdown interrupted the run" in said
     assert member.json[KEY]["state"] == "running"
 
 

@@ -232,7 +232,7 @@ def test_closing_keeps_its_timeout_in_an_outage_and_names_what_stays(caplog, mon
         store = tenure.connect(cluster.leader.engine.redis_address)
         store.elected("chief", ttl=ENDLESS_S).acquire()
     store.close(timeout=0.1)
-    assert "the role 'chief' may stay taken until its TTL ends" in caplog.text
+    assert "the role 'chief' may stay held until its TTL expires" in caplog.text
 
 
 def test_a_request_that_arrives_after_its_store_has_closed_takes_no_lock(cluster, proxy):

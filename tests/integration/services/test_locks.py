@@ -143,7 +143,7 @@ def test_a_lock_that_was_entered_without_with_outlives_its_object(tmp_path):
 def test_a_holder_that_waits_for_its_own_lock_is_reported(store, caplog):
     with store.lock("account"), pytest.raises(LockHeld), store.lock("account", timeout=0.01):
         pass
-    assert "the lock 'account' is wanted by the code that holds it" in caplog.text
+    assert "the lock 'account' is being acquired by its own holder" in caplog.text
     wait_until(lambda: kinds(store, b"account") == ["lock_waits_for_itself"], "the notice")
 
 
@@ -177,7 +177,7 @@ def test_a_loss_is_reported_although_the_holder_never_looked(tmp_path, caplog, m
         with monkeypatch.context() as suspended, lock:
             suspended.setattr(acquisitions, "now_s", lambda: clock.now_s() + 3600)
         assert lost.is_set()
-        assert "the lock 'stock' was lost while its block ran" in caplog.text
+        assert "the lock 'stock' was lost while in use" in caplog.text
         wait_until(lambda: kinds(store, b"stock") == ["lock_lost"], "the notice")
         with lock:
             assert not lock.lost.is_set()

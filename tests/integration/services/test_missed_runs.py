@@ -38,7 +38,7 @@ def test_skipped_runs_are_logged_and_shown(connect, caplog, catch_up):
     store.every(timedelta(days=10_000), name=name, catch_up=catch_up)(lambda: None)
     wait_until(lambda: is_shown(store, "runs_missed", name) and "has skipped runs" in caplog.text)
     following = "2024-10-04" if catch_up else "2052-02-20"
-    assert f"from that of 1997-05-19 00:00:00+00:00 until before that of {following}" in caplog.text
+    assert f"due at or after 1997-05-19 00:00:00+00:00 and before {following}" in caplog.text
 
 
 def test_a_run_that_is_caught_up_is_not_reported(connect, caplog):
@@ -56,7 +56,7 @@ def test_a_run_that_waits_for_the_lock_is_reported(connect, caplog, monkeypatch)
     store["tenure:schedule:late"] = LONG_AGO
     with connect().lock("tenure:schedule:late", ttl=ENDLESS_S):
         store.every(RARELY, name="late")(lambda: None)
-        wait_until(lambda: is_shown(store, "runs_missed", "late") and "late for the run of 2024" in caplog.text)
+        wait_until(lambda: is_shown(store, "runs_missed", "late") and "late for the run due at 2024" in caplog.text)
 
 
 def test_a_hanging_run_is_reported_until_it_returns(connect, caplog):

@@ -107,7 +107,7 @@ def test_a_record_from_a_wrong_date_does_not_block_the_schedule(connect, caplog)
     store[KEY] = done_at(datetime(2099, 1, 1, tzinfo=UTC))
     runs, _ = collect(store, OFTEN)
     assert runs.get(timeout=HANG_S).due.year < 2099
-    assert "its record is of 2099-01-01" in caplog.text
+    assert "its record is dated 2099-01-01" in caplog.text
 
 
 @pytest.mark.parametrize("due", [b"1e999", b"1e18", b"-1e18"])

@@ -238,7 +238,7 @@ def test_an_outage_fails_calls_at_once_and_keeps_flags(sandbox, store):
     ]
     with sandbox.unavailable():
         for call in calls:
-            with pytest.raises(Timeout, match="as this test has asked"):
+            with pytest.raises(Timeout, match="this test is simulating an outage"):
                 call()
         assert (store.is_ready(), flags.beta) == (False, True)
     assert (store.is_ready(), store.get("a")) == (True, None)

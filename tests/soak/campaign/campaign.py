@@ -229,7 +229,7 @@ class EveryFault(Campaign):
     def check_workers(self) -> str | None:
         """They end when they are told to, and have had no answer that makes no sense. Faults may cost them locks."""
         lines = (self.folder / "workers.log").read_text().splitlines()
-        lines = [line for line in lines if "was lost while its block ran" not in line]
+        lines = [line for line in lines if "was lost while in use" not in line]
         if self.workers.returncode == 0 and not lines:
             return None
         return "\n".join(

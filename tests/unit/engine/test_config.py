@@ -132,9 +132,9 @@ def test_a_short_queue_has_room_for_one_frame():
         config = Config(max_queued_bytes=queued)
         assert config.max_frame_bytes == frame
         assert config.options()["max_unit_bytes"] < frame, "no value is accepted that could not be sent"
-    with pytest.raises(InvalidArgument, match="one frame of max_frame_bytes"):
+    with pytest.raises(InvalidArgument, match="must be at least max_frame_bytes"):
         Config(max_queued_bytes=(16 << 20) - 1)
-    with pytest.raises(InvalidArgument, match="one frame of max_frame_bytes"):
+    with pytest.raises(InvalidArgument, match="must be at least max_frame_bytes"):
         Config(max_queued_bytes=20 << 20, max_frame_bytes=30 << 20)
 
 

@@ -36,7 +36,7 @@ GENERATED = "__create_fn__."  # the qualified-name prefix of methods generated b
 VARIADIC = inspect.CO_VARARGS | inspect.CO_VARKEYWORDS
 SCALARS = frozenset({type(None), bool, int, float, date, UUID})
 STABLE = "pass text, numbers, bytes, dates, UUIDs or enums, or collections or dataclasses of these, such as an id"
-HIDDEN_STATE = "its {} has attributes that are no fields, and so no part of the key. Make them fields, or pass an id"
+HIDDEN_STATE = "its {} has non-field attributes, which the cache key would omit. Make them fields, or pass an id"
 OMISSION = "it omits `{}` and passes `{}`. Move the parameters that a decorator supplies to the end, and use keywords"
 
 Mode = Literal["given", "plain", "unique"]
@@ -150,7 +150,7 @@ class Keys:
         elif not inspect.isfunction(function) or function.__name__ == "<lambda>":
             raise refuse("name", "is needed for a lambda, a bound method or another callable without its own name")
         elif is_anonymous_wrapper(function):
-            raise refuse("name", f"is needed, since all that {function.__qualname__} wraps would share results")
+            raise refuse("name", f"is needed, or all functions wrapped by {function.__qualname__} would share results")
         else:
             names = default_names_of(function)
         if not names[-1] or len(names[-1]) > MAX_NAME:
@@ -174,7 +174,7 @@ class Keys:
                 self._check_omissions(arguments)
             return key_of(self.prefixes[0], [self._form(name, value, "unique") for name, value in arguments.items()])
         except Ambiguous as doubt:
-            warn_once("a call of %s is not cached, since it could get the result of another: %s", self.name, str(doubt))
+            warn_once("a call of %s is not cached, since it could get another call's result: %s", self.name, str(doubt))
             return None
 
     def _check_omissions(self, arguments: dict[str, object]) -> None:
@@ -205,5 +205,5 @@ class Keys:
             if value is self._signature.parameters[name].default:  # such as a sentinel
                 return "default"
             kind = error if isinstance(error, TypeError) else "value that contains itself"
-            message = f"{name}: a {kind} has no form that is the same in every process: {STABLE}"
+            message = f"{name}: a {kind} cannot be used in a cache key: {STABLE}"
             raise InvalidArgument(message, field=name) from None

@@ -18,7 +18,7 @@ __all__ = ["default_names_of", "name_of"]
 
 MAIN = ("__main__", "__mp_main__")
 LINKED = (
-    "the script %s is a link, so its cached functions have other names under its other paths, and an invalidation "
+    "the script %s is a link, so the names of its cached functions depend on the path used, and an invalidation "
     "may miss their results: give each a `name`"
 )
 

@@ -88,7 +88,7 @@ class Outage:
                     self._skips_reads = self._skips_writes = True
                 if self._began.setdefault(None, began) is began:
                     count(activity_of(data.backend).cache_outages)
-                    logger.warning("the store does not answer, so caches miss and store nothing: %s", error)
+                    logger.warning("the store is not answering, so caches miss and store nothing: %s", error)
                 self._probe_checked_at = 0.0
                 self._count_failure(data, writes=writes)
             raise
@@ -125,9 +125,9 @@ class Outage:
         has_lost_writes, self._has_lost_writes = self._has_lost_writes, False
         self._skips_reads = self._skips_writes = False
         if (began := self._began.pop(None, None)) is not None:
-            remark = "; writes to caches have failed, so old values may return until their TTL" * has_lost_writes
+            remark = "; some cache writes failed, so old values may be served until they expire" * has_lost_writes
             level = logging.WARNING if has_lost_writes else logging.INFO
-            problems.log(logger, level, "the store answers again after %.1f s%s", now_s() - began, remark)
+            problems.log(logger, level, "the store is answering again after %.1f s%s", now_s() - began, remark)
 
     async def _probe_once(self, data: Database) -> Exception | None:
         """Probe the store with a read and a write. Return None if both were answered, and otherwise the error.

@@ -22,11 +22,11 @@ if TYPE_CHECKING:
 __all__ = ["Ownership", "forget_owners"]
 
 OTHER_VALUES = (
-    "%s is not cached, since it has captured other values than the first closure of this name, whose results it would "
+    "%s is not cached, since its captured values differ from the first closure with this name, whose results it would "
     "get: pass these values as arguments, or give each closure its own `name`"
 )
 OTHER_LINE = (
-    "%s of line %d is not cached, since it would get the results of the function of this name in line %d: rename it, "
+    "%s on line %d is not cached, since it would share results with the same-named function on line %d: rename it, "
     "or give it a `name`"
 )
 

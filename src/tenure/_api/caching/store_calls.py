@@ -81,4 +81,4 @@ def run_blocking(steps: Coroutine[Any, Any, T]) -> T:
     except StopIteration as end:
         result: T = end.value
         return result
-    raise AssertionError("a blocking step has suspended")
+    raise AssertionError("a blocking step suspended unexpectedly")

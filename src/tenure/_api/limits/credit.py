@@ -51,7 +51,7 @@ REVIEW_S = 1.0  # the shortest time between two reviews
 LISTED_PER_S = 16  # reviews are paced to list about this many locks a second, to avoid flooding the group
 IDLE_S = 30.0  # credit is released after this long without requests
 MAX_RESERVATIONS = 2  # unused reservations to track; each attempt in an outage adds one, but they expire anyway
-NO_CREDIT = "rate limits get no credit, so each request asks the group: %s"
+NO_CREDIT = "cannot reserve a local share of the rate limits, so every request goes to the group: %s"
 GRACE_S = 0.05  # time for callers that read a grant just before it was lowered to finish using it
 
 
@@ -204,7 +204,7 @@ class Credit:
         self._reservations.insert(0, reservation)  # so that it is released even if its answer is lost
         del self._reservations[MAX_RESERVATIONS:-1]
         if not await self._send(locks.TAKE, reservation):
-            raise Timeout("the reservation was withdrawn with its connection")
+            raise Timeout("the reservation was cancelled because its connection was lost")
         if now_s() >= self._renewed_at + USABLE_S:  # the previous reservation may already have expired
             self._lower(0)
         self._reservations.append(self._reservations.pop(0))

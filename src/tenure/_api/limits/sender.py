@@ -45,7 +45,7 @@ BATCH = 500  # the maximum number of windows per round
 MAX_CAREFUL = 32  # the maximum per round for `count_carefully`, which needs separate requests for each window
 ROUND_TRIPS = 8  # how many durations `round_trips_s` keeps
 DAMAGED = ("not_an_integer", "wrong_type")  # error reasons that affect only a single counter
-NO_ANSWER = "limit: the group had to count this request, and did not answer in time"
+NO_ANSWER = "limit: the group did not answer in time to count this request"
 
 
 class Sender:

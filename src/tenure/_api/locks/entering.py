@@ -26,7 +26,7 @@ __all__ = ["Entering"]
 
 MAX_TRYING = 8  # limits concurrent direct attempts, since each one lists the others' permits
 BLOCKS_ITS_HOLDERS = (
-    "waiting for this semaphore would block the thread that the callers ahead need: use `async with aio.semaphore(...)`"
+    "waiting for this semaphore would block the thread that earlier callers need: use `async with aio.semaphore(...)`"
 )
 
 

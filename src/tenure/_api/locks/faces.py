@@ -147,7 +147,7 @@ class LockObject(Generic[L]):
         if is_inside or (block.was_acquired() and caller.is_like(block.caller)):
             if not holder.was_warned:
                 holder.was_warned = True
-                message = f"{terms} is wanted by the code that holds it: only `with` on the same object enters again"
+                message = f"{terms} is being acquired by its own holder: only `with` on the same object is reentrant"
                 logger.warning("%s", message)
                 problems.report(terms.backend, "lock_waits_for_itself", terms.name, message, lasting=False)
         elif blocks and block.needs_thread_of(caller):
@@ -491,7 +491,7 @@ def check_decorated(function: Callable[..., object], *, is_async: bool, call: st
     This applies to generator functions, and to coroutine functions decorated with a blocking lock.
     """
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        problem = "a generator's code runs after its call: use `with` inside it"
+        problem = "a generator's body only runs after the call has returned: use `with` inside it"
     elif inspect.iscoroutinefunction(function) and not is_async:
         problem = f"decorate a coroutine function with `store.aio.{call}`"
     else:

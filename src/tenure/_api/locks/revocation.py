@@ -25,7 +25,7 @@ __all__ = ["MAX_TOKEN", "check_arguments", "revoke", "revoke_async"]
 
 MAX_TOKEN = (1 << 63) - 1
 TOO_EARLY = (
-    "the store's level still admits releases that know no revocations: upgrade all members and wait for "
+    "the store's feature level does not support revocation yet: upgrade all members and wait for "
     "`upgrade_trial_s`. In PostgreSQL, upgrade all instances and run `tenure postgresql upgrade`"
 )
 NO_FORCE = "it runs a release that cannot free a lock by force: upgrade all members, or revoke without force"
@@ -79,7 +79,7 @@ def explaining_refusals(force: bool) -> Iterator[None]:
         yield
     except TenureError as error:
         if refuses_notes(error):
-            cause = "the leader does not know the request" if isinstance(error, InvalidArgument) else error
+            cause = "the leader does not recognize the request" if isinstance(error, InvalidArgument) else error
             raise Refused(f"{cause}. Probably {NO_FORCE if force else TOO_EARLY}") from error
         raise
 

@@ -334,7 +334,7 @@ class Waitlist:
             self._check_at(ends_at, waiter)
         else:
             self._dismiss(waiter)
-            waiter.answer(Timeout(f"the group has not answered in time, so no permit of {waiter.terms} is held"))
+            waiter.answer(Timeout(f"the group did not answer in time, so no permit for {waiter.terms} is held"))
 
 
 async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:

@@ -114,10 +114,10 @@ class Job:
                 raise  # in a child that the job forked, let the exception end the process
             if self._was_broken_by_exit(error):
                 logger.warning(
-                    "schedule %r: the exit has interrupted the run of %s: %s", self._name, self.run.due, error
+                    "schedule %r: shutdown interrupted the run due at %s: %s", self._name, self.run.due, error
                 )
                 return Outcome("interrupted")
-            logger.exception("schedule %r: the run of %s failed", self._name, self.run.due)
+            logger.exception("schedule %r: the run due at %s failed", self._name, self.run.due)
             return Outcome("failed", failure_text(error))
 
     def _was_broken_by_exit(self, error: BaseException | None) -> bool:
@@ -199,7 +199,9 @@ def caller_of(function: Callable[..., Any]) -> Callable[[Run], Any]:
     Raises `InvalidArgument` for a generator function, or for a function that needs other arguments.
     """
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise InvalidArgument("function: calling a generator function runs none of its code", field="function")
+        raise InvalidArgument(
+            "function: cannot schedule a generator function: its body would never run", field="function"
+        )
     with contextlib.suppress(TypeError, ValueError):
         signature = inspect.signature(function)
         for name, parameter in signature.parameters.items():
@@ -211,7 +213,7 @@ def caller_of(function: Callable[..., Any]) -> Callable[[Run], Any]:
             return lambda _: function()
         if accepts(signature, None):
             return function
-    raise InvalidArgument("function: a scheduled function takes no argument, or one for the `Run`", field="function")
+    raise InvalidArgument("function: a scheduled function must take either no arguments or a `Run`", field="function")
 
 
 def stands_for_run(parameter: inspect.Parameter) -> bool:

@@ -58,15 +58,17 @@ class Reports:
         if skipped is not None:
             first, following = (date_of(due_ms, self._plan.zone) for due_ms in skipped)
             cause = "no process could start them in time, or an earlier run took too long"
-            self._missed(f"has skipped runs, from that of {first} until before that of {following}: {cause}")
+            self._missed(f"has skipped runs due at or after {first} and before {following}: {cause}")
             asyncio.get_running_loop().call_later(QUIET_S, self._log_skipped)
 
     def waiting(self, due_ms: int, waited_ms: int) -> None:
         """Report the run due at `due_ms` as late, once, if this process has waited over `LATE_MS` to start it."""
         if waited_ms > LATE_MS and due_ms != self._late_ms:
             self._late_ms = due_ms
-            cause = "an earlier run or another process has kept its lock, or the group was out of reach"
-            self._missed(f"is {waited_ms // 1000} s late for the run of {date_of(due_ms, self._plan.zone)}: {cause}")
+            cause = "an earlier run or another process held its lock, or the group was unreachable"
+            self._missed(
+                f"is {waited_ms // 1000} s late for the run due at {date_of(due_ms, self._plan.zone)}: {cause}"
+            )
 
     def _missed(self, text: str) -> None:
         message = f"schedule {self._plan.name!r} {text}"
@@ -83,8 +85,8 @@ class Reports:
             nonlocal is_shown
             is_shown = True
             message = (
-                f"schedule {plan.name!r}: the run of {date_of(due_ms, plan.zone)} has not returned after "
-                f"{limit_s:.0f} s, and no other can begin: mend the job, or give it a time_limit"
+                f"schedule {plan.name!r}: the run due at {date_of(due_ms, plan.zone)} has not returned after "
+                f"{limit_s:.0f} s, and is blocking later runs: fix the job, or give it a time_limit"
             )
             problems.report(self._backend, "job_overdue", plan.name.encode(), message, lasting=True)
             if now_s() >= self._long_run_logged_at + QUIET_S:

@@ -99,7 +99,7 @@ def timetable_of(every: object, zone: tzinfo) -> Timetable:
     every = normalized(every)
     if isinstance(every, timedelta):
         if every < SHORTEST:
-            raise InvalidArgument(f"every: an interval is at least {SHORTEST.total_seconds()} s", field="every")
+            raise InvalidArgument(f"every: the interval must be at least {SHORTEST.total_seconds()} s", field="every")
         step = every // MILLISECOND
         return lambda after: (after // step + 1) * step
     if isinstance(every, str):
@@ -152,7 +152,7 @@ def next_by_cron(line: str, zone: tzinfo, after: int) -> int:
     try:
         from cronsim import CronSim, CronSimError
     except ModuleNotFoundError:
-        raise InvalidArgument("every: cron lines need the extra `cron`: pip install cronsim", field="every") from None
+        raise InvalidArgument("every: cron lines need the `cron` extra: pip install cronsim", field="every") from None
     try:
         for date in CronSim(line, date_of(after, zone)):
             if instant_of(date) > after:  # in a repeated hour, a later time of day can be an earlier instant

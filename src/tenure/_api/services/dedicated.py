@@ -51,7 +51,7 @@ def run_schedules(declare: Callable[[], object], names: Collection[str], echo: C
     while not stopping.wait(CHECK_S):
         if not in_use:
             raise Closed("the program has closed its store, so no schedule can run: leave the store open")
-    echo("Waiting for the runs under way. A second signal ends them at once.")
+    echo("Waiting for the runs in progress. A second signal stops them immediately.")
     for_all(Services.stop_schedules)  # stop all stores' schedules before waiting, which can take a long time
     for_all(lambda services: services.finish_runs(math.inf))
 

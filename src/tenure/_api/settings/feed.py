@@ -38,7 +38,9 @@ class Feed:
     def __init__(self, settings: object) -> None:
         source = source_of(settings)
         if not isinstance(source, LiveSettings | DeferredFeed):
-            raise InvalidArgument("settings: expected what `store.settings` returns, and not a copy", field="settings")
+            raise InvalidArgument(
+                "settings: expected an object returned by `store.settings`, not a copy", field="settings"
+            )
         self._live = source
 
     @property
@@ -84,7 +86,9 @@ class Feed:
         try:
             inspect.signature(callback).bind(None, None)
         except TypeError:
-            raise InvalidArgument("callback: expected a function of (before, after)", field="callback") from None
+            raise InvalidArgument(
+                "callback: expected a function that takes (before, after)", field="callback"
+            ) from None
         except ValueError:  # some compiled functions have no signature
             pass
         loop = asyncio._get_running_loop()
