@@ -38,7 +38,7 @@ MAX_COUNT = (1 << 31) - 1
 MAX_FRAME_BYTES = (1 << 32) - 1  # the frame header has a 32-bit length field
 STREAM_BYTES = 256 << 20
 USUAL_FRAME_BYTES = 40 << 20
-FORMER_FRAME_BYTES = 16 << 20  # the default of the first release
+FORMER_FRAME_BYTES = 16 << 20  # the default in the first release
 LIMITS = {
     "max_inflight_messages": MAX_COUNT,
     "max_pending_reads": MAX_COUNT,

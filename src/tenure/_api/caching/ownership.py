@@ -47,7 +47,7 @@ class Load(NamedTuple):
 
 
 loads: dict[tuple[str, str, int], Load] = {}  # the latest load for each (file, key prefix, database)
-firsts: dict[tuple[str, int], dict[Scope, Captures]] = {}  # by name and database, in the order of their first calls
+firsts: dict[tuple[str, int], dict[Scope, Captures]] = {}  # the first closure called, by name and database
 
 
 def forget_owners() -> None:

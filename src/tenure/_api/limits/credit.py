@@ -201,7 +201,7 @@ class Credit:
         """Replace this process's reservation by one of `units`. The new lock is taken before the old is released."""
         holder = int.from_bytes(os.urandom(8)) >> 1 | 1
         reservation, asked_at = Reservation(b"%b%x:%d" % (self._prefix, holder, units), holder, units), now_s()
-        self._reservations.insert(0, reservation)  # so that it is released even if its answer is lost
+        self._reservations.insert(0, reservation)  # track it first, so it is released even if the answer is lost
         del self._reservations[MAX_RESERVATIONS:-1]
         if not await self._send(locks.TAKE, reservation):
             raise Timeout("the reservation was cancelled because its connection was lost")

@@ -359,7 +359,7 @@ async def keep_turn(turn: Acquisition) -> bool:
         raise Closed(CLOSED)
     if now_s() >= turn.renew_at:
         turn.renew_at = now_s() + turn.terms.pause_s
-        with contextlib.suppress(Timeout, OutcomeUnknown):  # the next listing waits for the group
+        with contextlib.suppress(Timeout, OutcomeUnknown):  # in an outage, the next listing blocks anyway
             return bool(
                 locks.decode(await turn.terms.backend.send_async(turn.request(locks.KEEP), acquisitions.GRACE_S))
             )
