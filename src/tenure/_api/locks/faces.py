@@ -232,7 +232,7 @@ class Lock(LockObject[Loss]):
 
         Raises:
             Timeout: no answer arrived in time, for example because the group has no leader.
-            TenureError: any other failure, such as `InvalidArgument` or `Closed`. See `tenure.errors`.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return owner_from(spans.query(self._terms.backend, self._owner_query(), limit_s))
