@@ -1,1 +1,1 @@
-"""What `tenure bench` and the suites in `benchmarks/` measure with: skeleton, load, processes, suite, pictures."""
+"""The measuring code behind `tenure bench` and the scripts in `benchmarks/`."""

@@ -1,4 +1,4 @@
-"""The skeleton as three processes: a leader with a caller, and two followers."""
+"""Runs the skeleton, a baseline without Raft, as three processes: a leader and two followers."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ if TYPE_CHECKING:
 
 __all__ = ["BareCluster"]
 
-READ_BYTES = 128  # about a heartbeat of the real thing, and its answer
-HEADER_BYTES = 128  # about what an append, and its record in the log, adds to the command
+READ_BYTES = 128  # roughly the size of a real heartbeat or its reply
+HEADER_BYTES = 128  # roughly the overhead per command in an append message or log record
 LOG_BYTES = 16 << 20
 
 
 def new_log(path: Path, size: int) -> int:
-    """A file whose blocks are written already: an overwrite then syncs data alone."""
+    """Create a file filled with zeros, so that later overwrites need no metadata sync."""
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     zeros = bytes(1 << 20)
     for _ in range(size // len(zeros)):
@@ -33,7 +33,7 @@ def new_log(path: Path, size: int) -> int:
 
 
 class BareMember:
-    """One process's part. Lives over there; see `BareCluster`."""
+    """One member of a `BareCluster`, running in its own process."""
 
     def __init__(self, directory: str, payload_bytes: int) -> None:
         self.write_bytes = HEADER_BYTES + payload_bytes
@@ -44,45 +44,45 @@ class BareMember:
         self.host: SkeletonHost | None = None
 
     def port(self) -> int:
-        """Where this member listens."""
+        """Return the listening port."""
         return int(self.listener.getsockname()[1])
 
     def dial(self, ports: list[int]) -> None:
-        """Connect to the peers, in their order."""
+        """Connect to the peers in order."""
         self.sockets = [socket.create_connection(("127.0.0.1", port), timeout=10) for port in ports]
 
     def start(self, peers: int) -> None:
-        """Accept the peers' connections and run. Which accepted one belongs to which peer is told by its address."""
+        """Accept the peers' connections, which must arrive in the order of `dial`, and start the host."""
         accepted = [self.listener.accept()[0] for _ in range(peers)]
-        for one in [*self.sockets, *accepted]:
-            one.setblocking(False)
-            one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        for sock in [*self.sockets, *accepted]:
+            sock.setblocking(False)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         pairs = list(zip((s.fileno() for s in self.sockets), (s.fileno() for s in accepted), strict=True))
         self.sockets += accepted
         self.host = SkeletonHost(pairs, self.log_fd, LOG_BYTES, READ_BYTES, self.write_bytes)
         self.host.start()
 
     def measure(self, kind: int, count: int) -> array[int]:
-        """Nanoseconds of each of `count` calls."""
+        """Time each of `count` calls, in nanoseconds."""
         assert self.host is not None
         return self.host.measure(kind, count)
 
     def measure_python(self, kind: int, count: int) -> array[int]:
-        """The same, called from Python."""
+        """Like `measure`, with a Python caller."""
         assert self.host is not None
         return each_call_ns(partial(self.host.call, kind), count)
 
     def close(self) -> None:
-        """Stop."""
+        """Stop the host, and close its sockets and log."""
         if self.host is not None:
             self.host.close()
-        for one in [*self.sockets, self.listener]:
-            one.close()
+        for sock in [*self.sockets, self.listener]:
+            sock.close()
         os.close(self.log_fd)
 
 
 class BareCluster:
-    """Three processes that do nothing but the hops."""
+    """Three processes that only exchange messages and sync their logs."""
 
     def __init__(self, directory: Path, payload_bytes: int) -> None:
         self.members: list[Remote] = []
@@ -108,21 +108,21 @@ class BareCluster:
         return [member.pid for member in self.members]
 
     def reads(self, count: int) -> Any:
-        """Nanoseconds of quorum rounds from Python."""
+        """Time quorum rounds from Python, in nanoseconds."""
         return self.members[0].call("measure_python", READ, count)
 
     def writes(self, count: int) -> Any:
-        """Nanoseconds of durable writes from Python."""
+        """Time durable writes from Python, in nanoseconds."""
         return self.members[0].call("measure_python", WRITE, count)
 
     def compiled_reads(self, count: int) -> Any:
-        """The same from compiled code."""
+        """Like `reads`, from compiled code."""
         return self.members[0].call("measure", READ, count)
 
     def compiled_writes(self, count: int) -> Any:
-        """The same from compiled code."""
+        """Like `writes`, from compiled code."""
         return self.members[0].call("measure", WRITE, count)
 
     def close(self) -> None:
-        """End the processes."""
+        """Stop the processes."""
         close_all(self.members)

@@ -1,4 +1,4 @@
-"""Measures the cost of encryption: members with and without a secret, in turn on the same cores."""
+"""Measures the cost of encryption by alternating between clusters with and without a secret."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ LIMIT_S = 10.0
 def compare(
     plain: LiveCluster, directory: Path, *, payload_bytes: int, rounds: int, reads: int, callers: int, seconds: float
 ) -> Iterator[Finding]:
-    """Quorum rounds of one caller, and durable writes of many, with a secret and without.
+    """Compare ReadIndex latency and write throughput with and without a secret.
 
     Args:
         plain: members without a secret.
-        directory: where the others' directories go.
+        directory: where the encrypted cluster keeps its files.
         payload_bytes: the size of a written value.
-        rounds: how often either has its turn; each turn of writes takes `seconds`.
-        reads: quorum rounds a turn.
-        callers: how many callers write at once.
-        seconds: of writes in each turn.
+        rounds: the maximum number of rounds.
+        reads: ReadIndex reads per round.
+        callers: the number of concurrent writers.
+        seconds: the time spent writing per round.
     """
     pinning = placement.together(placement.own_cores(), 3)
     secure = LiveCluster(directory, payload_bytes, secret=True)

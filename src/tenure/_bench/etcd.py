@@ -1,9 +1,8 @@
-"""Compares durable writes with a three-member etcd cluster, each over its own protocol, in turn.
+"""Compares durable writes with a three-member etcd cluster, in alternating rounds.
 
-Both clusters stand on the same machine and the same disk, sync every write on a quorum before they answer, and are
-asked by a client written in C with as many connections. For single writes on many connections, etcd's fastest interface
-is the keys API of v2; without it, the writes go through gRPC. Everything here is optional: `missing` says what is not
-there.
+Both clusters use the same machine and disk, and sync every write on a quorum before they reply. Each is driven over
+its own protocol by a C client with the same number of connections. For this load, etcd's fastest interface is the v2
+keys API; if that is unavailable, gRPC is used. The comparison is skipped if a program is missing.
 """
 
 from __future__ import annotations
@@ -30,19 +29,19 @@ H2LOAD = "h2load (of nghttp2; Debian's package is nghttp2-client)"
 
 
 def missing() -> str | None:
-    """What every comparison with etcd needs, and is not there."""
-    gone = [] if shutil.which("etcd") else ["etcd"]
+    """Return the reason to skip all comparisons with etcd, or None."""
+    absent = [] if shutil.which("etcd") else ["etcd"]
     if not shutil.which("h2load") and not shutil.which("wrk"):
-        gone.append("h2load (or wrk)")
+        absent.append("h2load (or wrk)")
     if redis.program("benchmark") is None:
-        gone.append("redis-benchmark")
-    return f"etcd side by side: {' and '.join(gone)} not found" if gone else None
+        absent.append("redis-benchmark")
+    return f"etcd side by side: {' and '.join(absent)} not found" if absent else None
 
 
 def missing_for_writes() -> str | None:
-    """What `compare` needs, and is not there. The JSON gateway is too slow to judge a goal by."""
-    if (gone := missing()) or shutil.which("h2load"):
-        return gone
+    """Return the reason to skip `compare`, or None. The JSON gateway is too slow to be a fair fallback."""
+    if (skip_reason := missing()) or shutil.which("h2load"):
+        return skip_reason
     version = etcd_cluster.installed_version()
     if etcd_cluster.offers_keys_api(version):
         return None
@@ -56,10 +55,10 @@ def rate_and_cost(
     reference_name: str,
     goals: tuple[Goal, Goal] | tuple[None, None] = (None, None),
 ) -> Iterator[Finding]:
-    """Two rows of the same turns: the rate, and the members' processor time, which leaves the clients out."""
+    """Yield two findings from the same rounds: the rate, and the members' CPU time per request."""
     sides = list(zip(*turns, strict=True))
-    p99, peer_p99 = (median(one.answers.p99_ms for one in side) for side in sides)
-    client_us, peer_client_us = (median(one.client_us for one in side) for side in sides)
+    p99, peer_p99 = (median(sample.answers.p99_ms for sample in side) for side in sides)
+    client_us, peer_client_us = (median(sample.client_us for sample in side) for side in sides)
     yield found_in_turns(
         names[0],
         unit,
@@ -79,7 +78,7 @@ def rate_and_cost(
 
 
 def compare(live: LiveCluster, peer: Clients, load: redis.Load) -> Iterator[Finding]:
-    """SET of a live cluster against PUT of etcd's, in turn, each write durable on a quorum; and what it costs them."""
+    """Compare the rate and CPU cost of tenure's SET with etcd's PUT."""
     sets = partial(redis.ask, live.on_leader("redis_port"), "set", 2 * load.requests, 1, clients=CLIENTS)
     if peer.members.has_keys_api and shutil.which("wrk"):
         interface, puts = "keys API", partial(peer.keys_api, CLIENTS)

@@ -1,4 +1,4 @@
-"""Loads etcd's leader through each of its interfaces, with clients that are written in C.
+"""Generates load on etcd's leader through each of its interfaces, using C clients.
 
     gRPC                    `h2load`    what etcd's own clients speak
     the JSON gateway        `wrk`       the same API, translated by the member at some cost
@@ -77,12 +77,12 @@ end
 
 
 def field(number: int, content: bytes) -> bytes:
-    """Encode a field of a protocol buffer that holds bytes or a message."""
+    """Encode a length-delimited protobuf field."""
     return encode_varint(number << 3 | 2) + encode_varint(len(content)) + content
 
 
 def grpc_body(method: Method, value: bytes) -> bytes:
-    """The body of a call of `etcdserverpb.KV`. The transaction writes whether or not its comparison succeeds."""
+    """Encode a request to `etcdserverpb.KV`. The transaction writes whether or not its comparison succeeds."""
     put = field(1, GRPC_KEY) + field(2, value)
     exists = b"\x08\x01" + field(3, GRPC_KEY) + b"\x20\x00"  # result: GREATER, key, version: 0
     message = {
@@ -95,7 +95,7 @@ def grpc_body(method: Method, value: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Clients:
-    """Loads for one cluster. Their files go to `directory`. A load by `wrk` lasts a second."""
+    """Load generators for one cluster. They keep their files in `directory`. Each `wrk` run lasts a second."""
 
     members: Members
     directory: Path
@@ -103,15 +103,15 @@ class Clients:
 
     def grpc(self, method: Method, requests: int, connections: int, pipeline: int = 1) -> Weighed:
         """Call `method` through gRPC, with `pipeline` calls at a time on each connection."""
-        # A call that fails has the HTTP status 200 too, so only the member can say that it succeeded.
+        # Failed gRPC calls also have HTTP status 200, so count the successes in the member's metrics.
         succeeded = partial(
             metric, self.members.port, f'grpc_server_handled_total{{grpc_code="OK",grpc_method="{method}",'
         )
         before = succeeded()
-        found = weighed(self.members.processes, partial(self._h2load, method, requests, connections, pipeline))
-        if (count := succeeded() - before) < found.answers.count:
-            raise RuntimeError(f"only {count:.0f} of {found.answers.count} calls of etcd's {method} succeeded")
-        return found
+        measured = weighed(self.members.processes, partial(self._h2load, method, requests, connections, pipeline))
+        if (count := succeeded() - before) < measured.answers.count:
+            raise RuntimeError(f"only {count:.0f} of {measured.answers.count} calls of etcd's {method} succeeded")
+        return measured
 
     def gateway(self, method: Method, connections: int) -> Weighed:
         """Call `method` through the JSON gateway."""
@@ -119,7 +119,7 @@ class Clients:
         return weighed(self.members.processes, partial(self._wrk, script, connections))
 
     def keys_api(self, connections: int) -> Weighed:
-        """Write through the keys API of v2."""
+        """Write through the v2 keys API."""
         script = KEYS_API_PUT % (self.payload_bytes, KEY_SPACE - 1)
         return weighed(self.members.processes, partial(self._wrk, script, connections))
 
@@ -133,11 +133,11 @@ class Clients:
             f"http://127.0.0.1:{self.members.port}/etcdserverpb.KV/{method}",
         ]  # fmt: skip
         done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
-        found = H2LOAD_REPORT.search(done.stdout)
-        if done.returncode or found is None:
+        report = H2LOAD_REPORT.search(done.stdout)
+        if done.returncode or report is None:
             raise RuntimeError(f"h2load against etcd: {done.stderr.strip() or done.stdout.strip()}")
         latencies_us = sorted(int(row.split()[2]) for row in log.read_text().splitlines())
-        return Answers(float(found[1]), percentile(latencies_us, 0.99) / 1e3, int(found[2]))
+        return Answers(float(report[1]), percentile(latencies_us, 0.99) / 1e3, int(report[2]))
 
     def _wrk(self, script: str, connections: int) -> Answers:
         path = self.directory / "load.lua"
@@ -145,8 +145,8 @@ class Clients:
         line = ["wrk", "-t1", f"-c{connections}", "-d1s", "--latency", "-s", str(path)]
         line.append(f"http://127.0.0.1:{self.members.port}")
         done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
-        found = WRK_REPORT.search(done.stdout)
-        if done.returncode or found is None or "Non-2xx" in done.stdout or "Socket errors" in done.stdout:
+        report = WRK_REPORT.search(done.stdout)
+        if done.returncode or report is None or "Non-2xx" in done.stdout or "Socket errors" in done.stdout:
             raise RuntimeError(f"wrk against etcd: {done.stderr.strip() or done.stdout.strip()}")
-        p99, unit, count, rate = found.groups()
+        p99, unit, count, rate = report.groups()
         return Answers(float(rate), float(p99) * {"us": 1e-3, "ms": 1.0, "s": 1e3}[unit], int(count))

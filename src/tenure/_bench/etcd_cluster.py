@@ -20,13 +20,13 @@ __all__ = ["Members", "installed_version", "leads", "metric", "offers_keys_api",
 
 START_LIMIT_S = 30.0
 ANSWER_S = 10.0
-ELECTION_TIMEOUT_MS = 3000  # with etcd's 1000, a slow sync of the disk ends a term, and the calls under way fail
+ELECTION_TIMEOUT_MS = 3000  # with etcd's default of 1000, a slow disk sync ends the term and fails pending calls
 KEYS_API_REMOVED_IN = (3, 6)
 
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """A running cluster of etcd. `port` is the client port of its leader."""
+    """A running etcd cluster. `port` is the leader's client port."""
 
     port: int
     processes: tuple[int, ...]
@@ -35,21 +35,21 @@ class Members:
 
 
 def installed_version() -> str:
-    """The version of the first `etcd` on the PATH, such as "3.4.23"."""
+    """Return the version of the first `etcd` on the PATH, such as "3.4.23"."""
     done = subprocess.run(["etcd", "--version"], capture_output=True, text=True, timeout=START_LIMIT_S, check=False)
-    found = re.search(r"etcd Version: (\d+\.\d+\S*)", done.stdout)
-    if found is None:
+    match = re.search(r"etcd Version: (\d+\.\d+\S*)", done.stdout)
+    if match is None:
         raise RuntimeError(f"`etcd --version` names no version: {done.stderr.strip() or done.stdout.strip()}")
-    return found[1]
+    return match[1]
 
 
 def offers_keys_api(version: str) -> bool:
-    """Whether this version still has the keys API of v2. Later ones refuse to start with its flag."""
+    """Whether this version still has the v2 keys API. Later versions reject `--enable-v2`."""
     return tuple(map(int, re.findall(r"\d+", version)[:2])) < KEYS_API_REMOVED_IN
 
 
 def metric(port: int, prefix: str) -> float:
-    """The sum of the metrics of the member at `port` whose lines begin with `prefix`."""
+    """Sum the metrics that start with `prefix` on the member at `port`."""
     with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=ANSWER_S)) as connection:
         connection.request("GET", "/metrics")
         lines = connection.getresponse().read().decode().splitlines()
@@ -66,10 +66,10 @@ def leads(port: int) -> bool:
 
 @contextmanager
 def three_members(directory: Path) -> Iterator[Members]:
-    """A cluster of etcd with its directories in `directory`.
+    """Run an etcd cluster that keeps its data in `directory`.
 
     Raises:
-        RuntimeError: a member has ended, or none has become the leader.
+        RuntimeError: a member exited, or no leader was elected.
     """
     version = installed_version()
     has_keys_api = offers_keys_api(version)
@@ -97,13 +97,13 @@ def three_members(directory: Path) -> Iterator[Members]:
 
 
 def await_leader(ports: list[int], logs: dict[subprocess.Popen[bytes], Path]) -> int:
-    """The client port of the first member that leads."""
+    """Wait for a leader, and return its client port."""
     deadline = time.monotonic() + START_LIMIT_S
     while (leader := next(filter(leads, ports), None)) is None:
         for process, log in logs.items():
             if process.poll() is not None:
-                last_words = log.read_text(errors="replace").strip()[-300:]
-                raise RuntimeError(f"a member of etcd ended with status {process.returncode}: {last_words}")
+                log_tail = log.read_text(errors="replace").strip()[-300:]
+                raise RuntimeError(f"a member of etcd ended with status {process.returncode}: {log_tail}")
         if time.monotonic() > deadline:
             raise RuntimeError(f"no member of etcd leads after {START_LIMIT_S:g} s")
         time.sleep(0.05)

@@ -1,8 +1,8 @@
 """Compares reads, writes, transactions and watches with a three-member etcd cluster.
 
-Both use the same disk, answer linearizably and have each write on the disks of a quorum. Clients written in C load
-them: ours `redis-benchmark`, and etcd `h2load` through gRPC. Without `h2load`, `wrk` asks etcd's JSON gateway. The
-watcher is a service in Python: ours has a member inside, etcd's asks the gateway.
+Both use the same disk, are linearizable, and sync each write on a quorum. The load comes from C clients:
+`redis-benchmark` for tenure, and `h2load` over gRPC for etcd, or else `wrk` over its JSON gateway. The watchers are
+written in Python. tenure's runs in the leader's process, and etcd's uses the gateway.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ ANSWER_S = 10.0
 KEY = "bench:watched"
 PIPELINE = 16
 
-# A compare-and-set, which writes whether or not its comparison succeeds; so does etcd's.
+# Like the etcd transaction, this compare-and-set writes whether or not its comparison succeeds.
 SCRIPT = b"""
 if redis.call('EXISTS', KEYS[1]) == 1 then return redis.call('SET', KEYS[1], ARGV[1]) end
 return redis.call('SET', KEYS[1], ARGV[1])
@@ -48,19 +48,19 @@ return redis.call('SET', KEYS[1], ARGV[1])
 
 @dataclass(frozen=True, slots=True)
 class Effort:
-    """How much is measured."""
+    """The size of a run."""
 
     rounds: int = 5
-    limit_s: float = 8.0  # of a kind of request: no further round is begun after that
-    scale: float = 1.0  # of the number of requests in a turn; 1 takes about a second
+    limit_s: float = 8.0  # per kind of request; no new round starts after this
+    scale: float = 1.0  # multiplies the requests per round; at 1, a round takes about a second
     watched: int = 300
 
 
 def compare(live: LiveCluster, peer: Clients, effort: Effort, *, grpc: bool) -> Iterator[Finding]:
-    """The rate of each kind of request and its cost to the members, in turn.
+    """Compare the rate and CPU cost of each kind of request.
 
-    etcd's own clients send many calls through one connection, which costs its members less. So with gRPC, further rows
-    have as many requests under way on fewer connections, on both sides.
+    etcd's own clients multiplex calls over one connection, which is cheaper for its members. So with gRPC, extra rows
+    keep the same number of requests in flight on fewer connections, on both sides.
     """
     port: int = live.on_leader("redis_port")
     client = Connection(("127.0.0.1", port), None, None, ANSWER_S)
@@ -96,28 +96,28 @@ def compare(live: LiveCluster, peer: Clients, effort: Effort, *, grpc: bool) -> 
 
 
 def etcd_watched_ns(port: int, count: int) -> array[int]:
-    """From the beginning of a write until its watcher, on another connection, has it."""
+    """Time each write until a watcher on another connection receives it."""
     key = base64.b64encode(KEY.encode()).decode()
     watcher, writer = (http.client.HTTPConnection("127.0.0.1", port, timeout=ANSWER_S) for _ in range(2))
-    found = array("q")
+    timings = array("q")
     try:
         watcher.request("POST", "/v3/watch", json.dumps({"create_request": {"key": key}}))
         changes = watcher.getresponse()
-        changes.readline()  # it watches
+        changes.readline()  # confirms that the watch was created
         for _ in range(count):
             began = time.perf_counter_ns()
             writer.request("POST", "/v3/kv/put", json.dumps({"key": key, "value": "dg=="}))
             writer.getresponse().read()
             changes.readline()
-            found.append(time.perf_counter_ns() - began)
+            timings.append(time.perf_counter_ns() - began)
     finally:
         watcher.close()
         writer.close()
-    return found
+    return timings
 
 
 def measure(live: LiveCluster, peer: Clients, effort: Effort, tell: Callable[[str, float], None]) -> Report:
-    """Every row, for two clusters that run."""
+    """Run all comparisons on two running clusters."""
     report = Report()
     grpc = shutil.which("h2load") is not None
     if not grpc:
@@ -142,14 +142,14 @@ def measure(live: LiveCluster, peer: Clients, effort: Effort, tell: Callable[[st
 
 
 def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
-    """Everything, in a minute; `tell` hears what is measured and how far that is.
+    """Run the comparison, in about a minute. Calls `tell` with each step and the fraction completed.
 
     Raises:
         RuntimeError: there is no etcd to compare with, or it did not start.
     """
     began = time.monotonic()
-    if gone := etcd.missing():
-        raise RuntimeError(gone)
+    if skip_reason := etcd.missing():
+        raise RuntimeError(skip_reason)
     with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as folder:
         tell("starting three members of each", 0.0)
         live = LiveCluster(Path(folder), PAYLOAD_BYTES)

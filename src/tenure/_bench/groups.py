@@ -24,7 +24,7 @@ BUSY_S = 2.0
 
 
 def idle_share(live: LiveCluster) -> float:
-    """Processor time of all three members, in % of a core."""
+    """Measure the three idle members' CPU use, in percent of a core."""
     time.sleep(SETTLE_S)
     began, before = time.monotonic_ns(), sum(live.on_all("cpu_ns"))
     time.sleep(IDLE_S)
@@ -32,7 +32,7 @@ def idle_share(live: LiveCluster) -> float:
 
 
 def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
-    """1, 16 and 256 groups, one after the other; `tell` hears what is measured and how far that is."""
+    """Measure 1, 16 and 256 groups. Calls `tell` with each step and the fraction completed."""
     began = time.monotonic()
     report = Report()
     idle, rates, memory = {}, {}, {}
@@ -47,17 +47,17 @@ def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
                 rates[count] = live.on_leader("saturate", CALLERS, BUSY_S)
             finally:
                 live.close()
-    for count, found in rates.items():
-        latency = summarize(found["latencies_ns"])
+    for count, outcome in rates.items():
+        latency = summarize(outcome["latencies_ns"])
         report.findings.append(
             Finding(
                 f"durable writes, {CALLERS} callers, groups: {count}",
-                found["completed"] / found["elapsed_ns"] * 1e9,
+                outcome["completed"] / outcome["elapsed_ns"] * 1e9,
                 "writes/s",
                 reference=rates[1]["completed"] / rates[1]["elapsed_ns"] * 1e9,
                 reference_name="one group",
                 note=f"p50 {latency.p50 / 1e6:.2f} ms, p99 {latency.p99 / 1e6:.2f} ms; "
-                f"{found['completed'] / max(1, found['batches']):.1f} writes a sync",
+                f"{outcome['completed'] / max(1, outcome['batches']):.1f} writes a sync",
             )
         )
     for count, share in idle.items():

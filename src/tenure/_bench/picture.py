@@ -1,8 +1,8 @@
-"""Pictures of latency distributions, as PNG (by matplotlib) and as one HTML page that needs nothing but itself.
+"""Plots latency distributions, as a PNG (with matplotlib) or as a self-contained HTML page.
 
-Both show the same: the density of each kind of call over a logarithmic axis of latency with p50, p99 and p99.9 marked,
-and below it all percentiles. The skeleton, where there is one, is a thin grey line. A percentile beyond the median is
-drawn only if ten calls were slower.
+Both show a histogram for each kind of call on a logarithmic axis, with p50, p99 and p99.9 marked, and a percentile
+plot below. The skeleton, if measured, is a thin grey line. A percentile above the median is drawn only if at least ten
+calls were slower.
 """
 
 from __future__ import annotations
@@ -62,11 +62,11 @@ TAILS = "The slow calls: at 99 %, a line shows the time within which 99 of 100 c
 
 
 class MissingMatplotlib(RuntimeError):
-    """The extra that draws is not installed."""
+    """matplotlib is not installed."""
 
 
 def spoken(nanoseconds: float) -> str:
-    """Three digits and a unit: 84 ns, 1.26 µs, 310 µs."""
+    """Format a duration with up to three digits: 84 ns, 1.26 µs, 310 µs."""
     for unit, size in (("ns", 1), ("µs", 1e3), ("ms", 1e6), ("s", 1e9)):
         value = nanoseconds / size
         if value < 999.5 or unit == "s":
@@ -75,7 +75,7 @@ def spoken(nanoseconds: float) -> str:
 
 
 def decades(shapes: Sequence[Shape]) -> tuple[int, int]:
-    """The powers of ten around all timings."""
+    """Return the exponents of the powers of ten that enclose all timings."""
     least = min(min(shape.nanoseconds) for shape in shapes) / 1.25  # so that the axis does not cut a curve off
     most = max(max([*shape.nanoseconds, *shape.bare]) for shape in shapes)
     return math.floor(math.log10(max(1, least))), math.ceil(math.log10(max(10, most)))
@@ -97,31 +97,31 @@ def density(nanoseconds: Iterable[int], low: int, high: int) -> list[tuple[float
 
 
 def tail(nanoseconds: Iterable[int]) -> list[tuple[float, float]]:
-    """(fraction of calls, latency), closer and closer to all of them, as far as their number supports."""
+    """Return (fraction of calls, latency) points, as far into the tail as the sample size allows."""
     ordered = sorted(nanoseconds)
     fractions = [1 - 10 ** (-step / 20) for step in range(int(20 * math.log10(len(ordered))) + 1)]
     return [(fraction, percentile(ordered, fraction)) for fraction in fractions if is_shown(len(ordered), fraction)]
 
 
 def marks(nanoseconds: Iterable[int]) -> list[tuple[str, float]]:
-    """The percentiles that are named in the picture."""
+    """Return the percentiles that the plot labels."""
     ordered = sorted(nanoseconds)
     return [(name, percentile(ordered, fraction)) for name, fraction in MARKS if is_shown(len(ordered), fraction)]
 
 
 def is_shown(count: int, fraction: float) -> bool:
-    """Whether a picture of so many calls shows this percentile."""
+    """Whether `count` calls are enough to plot this percentile."""
     return fraction <= 0.5 or supports(count, fraction)
 
 
 def coloured(shapes: Sequence[Shape]) -> list[tuple[Shape, str]]:
-    """Each shape with its colour, which does not depend on its position for the calls in `COLOUR_OF`."""
+    """Pair each shape with a colour. The calls in `COLOUR_OF` always get the same colour."""
     others = itertools.cycle(OTHER_COLOURS)
     return [(shape, COLOUR_OF.get(shape.name) or next(others)) for shape in shapes]
 
 
 def subtitle() -> str:
-    """Where it was measured."""
+    """Describe the benchmark's setup."""
     return f"three members on one machine, real fdatasync, one caller · {platform.system()} {platform.machine()}"
 
 
@@ -129,7 +129,7 @@ def subtitle() -> str:
 
 
 def new_figure(height: float) -> Any:
-    """An empty figure that is `height` inches high.
+    """Create an empty figure that is `height` inches high.
 
     Raises:
         MissingMatplotlib: the extra `bench` is not installed.
@@ -145,9 +145,9 @@ def new_figure(height: float) -> Any:
 
 
 def write_png(shapes: Sequence[Shape], path: Path, caption: str = DENSITIES, density_of: Density = density) -> None:
-    """Draw the distributions. Raises as `new_figure` does."""
+    """Draw the distributions. Raises the same errors as `new_figure`."""
     low, high = decades(shapes)
-    rows = max(3, len(shapes)) / 3  # each needs the same height for its labels
+    rows = max(3, len(shapes)) / 3  # every row needs the same height for its labels
     taller = (1.25 * rows + 1) / 2.25
     figure = new_figure(8.2 * taller)
     upper, lower = figure.subplots(2, 1, gridspec_kw={"height_ratios": [1.25 * rows, 1], "hspace": 0.3 / taller})
@@ -192,7 +192,7 @@ def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, capt
         named = marks(shape.nanoseconds)
         crowded = len(named) == len(MARKS) and named[2][1] < named[1][1] * 10 ** ((high - low) * 0.1)
         for name, value in named:
-            # below the line; p50 to its left and the tail to its right, where p99 makes room for a p99.9 close by
+            # Labels go below the line: p50 to the left, the others to the right. p99 moves down if p99.9 is close.
             side, shift = ("right", -4) if name == "p50" else ("left", 4)
             level = 0.19 if crowded and name == "p99" else 0.05
             axes.plot([value, value], [row - level - 0.09, row + 0.06], color=colour, linewidth=1.6)
@@ -216,7 +216,7 @@ def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, capt
 
 def draw_tails(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> None:
     most = 0.3  # the median
-    labels: list[tuple[float, float]] = []  # where they are, both in powers of ten
+    labels: list[tuple[float, float]] = []  # positions so far, on logarithmic scales
     for shape, colour in coloured(shapes):
         for values, style, width, ink, name in (
             (shape.bare, (0, (4, 2)), 1.2, BARE_COLOUR, None),
@@ -254,7 +254,7 @@ def draw_tails(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> None:
 
 
 def write_html(shapes: Sequence[Shape], findings: Sequence[Finding], path: Path, *, goals: bool = False) -> None:
-    """Write the page: the same two drawings, with a reading under the pointer, and the table of findings."""
+    """Write a page with both plots, including tooltips, and the table of findings."""
     low, high = decades(shapes)
     data = {
         "low": low,

@@ -1,9 +1,8 @@
-"""Which cores the members of a cluster may use: what is compared must stand on the same cores.
+"""Pins members to cores, so that both sides of a comparison run under the same conditions.
 
-Three members and their caller on one machine are a dozen threads that wake each other, and what a wakeup costs depends
-on where the woken thread runs: a switch on the same core takes about a microsecond, waking an idle core several, in a
-virtual machine tens. A kernel that is free to choose stays with one choice for seconds and takes another one for the
-next process, so two clusters are measured on different machines, so to speak, although they take turns.
+Three members and their caller are a dozen threads that wake each other. A switch on the same core takes about a
+microsecond, but waking an idle core takes several, or tens in a virtual machine. Without pinning, the kernel keeps one
+arrangement for seconds and may choose another for the next cluster, so alternating alone is not fair.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ class Placement:
     cores: tuple[frozenset[int], ...]
 
     def apply(self, processes: Sequence[int]) -> None:
-        """Put every thread of each process where it belongs; a thread that is gone by then needs no place."""
+        """Set the affinity of every thread in these processes, ignoring threads that have exited."""
         for process, cores in zip(processes, self.cores, strict=True):
             for thread in Path(f"/proc/{process}/task").iterdir():
                 with contextlib.suppress(ProcessLookupError):
@@ -36,22 +35,22 @@ class Placement:
 
 
 def own_cores() -> list[int]:
-    """What this process may use."""
+    """Return the cores that this process may use."""
     return sorted(os.sched_getaffinity(0))
 
 
 def apart(cores: Sequence[int], members: int) -> Placement:
-    """The leader has a core to itself, the others share what is left: as near as one machine comes to several."""
+    """Give the leader its own core and the followers the rest, to approximate separate machines."""
     others = cores[1:] or cores
     chosen_cores = [cores[0], *(others[i % len(others)] for i in range(members - 1))]
     return Placement("apart", tuple(frozenset({core}) for core in chosen_cores))
 
 
 def together(cores: Sequence[int], members: int) -> Placement:
-    """All members on one core: no core is ever woken, so only work and context switches are measured."""
+    """Put all members on one core. No idle core is woken, so only work and context switches are measured."""
     return Placement("one core", (frozenset(cores[:1]),) * members)
 
 
 def anywhere(cores: Sequence[int], members: int) -> Placement:
-    """The kernel chooses."""
+    """Let the kernel choose the cores."""
     return Placement("unpinned", (frozenset(cores),) * members)

@@ -1,7 +1,7 @@
-"""Objects that live in processes of their own: what a benchmark drives is never in the process that judges it.
+"""Runs objects in child processes, to keep the measured code apart from the code that drives it.
 
-`Remote(factory, ...)` spawns a process, makes `factory(...)` there, and forwards calls over a pipe, one at a time. An
-exception over there is raised here as `RemoteFailure` with its traceback. A process whose parent is gone ends itself.
+`Remote` spawns a process, creates an object in it, and forwards calls over a pipe, one at a time. An exception in the
+child is raised in the parent as `RemoteFailure`, with its traceback. The child exits when its parent does.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ END_LIMIT_S = 5.0
 
 
 class RemoteFailure(RuntimeError):
-    """A call in another process raised, or the process is gone."""
+    """A call in a child process raised an exception, or the process has exited."""
 
 
 def serve(connection: Connection, factory: Callable[..., Any], arguments: tuple[Any, ...]) -> None:
-    """The body of the process: one request, one answer, until the other side closes the pipe."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the whole group; the parent ends this process
+    """Answer requests in the child process until the parent closes the pipe."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the whole group; the parent stops this process
     served = None
     try:
         try:
             served = factory(*arguments)
             connection.send((True, None))
-        except Exception:  # noqa: BLE001 - whatever it is, the other side is told
+        except Exception:  # noqa: BLE001 - reported to the parent
             connection.send((False, traceback.format_exc()))
             return
         while True:
@@ -53,7 +53,7 @@ def serve(connection: Connection, factory: Callable[..., Any], arguments: tuple[
 
 
 class Remote:
-    """An object in a process of its own. One thread at a time."""
+    """A proxy for an object in a child process. Not thread-safe."""
 
     def __init__(self, name: str, factory: Callable[..., Any], *arguments: Any) -> None:
         context = multiprocessing.get_context("spawn")
@@ -67,27 +67,27 @@ class Remote:
 
     @property
     def pid(self) -> int:
-        """The process."""
+        """The child's process id."""
         assert self._process.pid is not None
         return self._process.pid
 
     def call(self, method: str, *arguments: Any, limit_s: float = CALL_LIMIT_S) -> Any:
-        """`method(*arguments)` over there.
+        """Call `method(*arguments)` in the child, and return the result.
 
         Raises:
-            RemoteFailure: it raised, or the process is gone.
-            TimeoutError: it took longer than `limit_s`.
+            RemoteFailure: the method raised an exception, or the process has exited.
+            TimeoutError: the call took longer than `limit_s`.
         """
         self.send(method, *arguments, limit_s=limit_s)
         return self.result(limit_s)
 
     def send(self, method: str, *arguments: Any, limit_s: float = CALL_LIMIT_S) -> None:
-        """Begin a call whose outcome `result` fetches."""
+        """Start a call without waiting for its `result`."""
         if not self._ready:
             self.result(limit_s)
             self._ready = True
         elif self._is_answer_late:
-            with contextlib.suppress(RemoteFailure):  # its caller has already got a TimeoutError
+            with contextlib.suppress(RemoteFailure):  # discard the late reply to a call that timed out
                 self.result(limit_s)
         try:
             self._connection.send((method, arguments))
@@ -95,7 +95,7 @@ class Remote:
             raise RemoteFailure(f"{self.name}: the process is gone: {error}") from None
 
     def result(self, limit_s: float = CALL_LIMIT_S) -> Any:
-        """The outcome of the call begun last."""
+        """Wait for the latest call, and return its result."""
         try:
             outcome = self._connection.recv() if self._connection.poll(limit_s) else None
         except (EOFError, OSError) as error:
@@ -103,18 +103,18 @@ class Remote:
         self._is_answer_late = outcome is None
         if outcome is None:
             raise TimeoutError(f"{self.name}: no answer within {limit_s:g} s")
-        good, answer = outcome
-        if not good:
+        succeeded, answer = outcome
+        if not succeeded:
             raise RemoteFailure(f"{self.name}: {answer}")
         return answer
 
     def hang_up(self) -> None:
-        """Ask the process to end; returns at once."""
+        """Ask the process to exit, without waiting."""
         with contextlib.suppress(OSError):
             self._connection.close()
 
     def close(self) -> None:
-        """End the process, by force if it does not end by itself."""
+        """Stop the process, and kill it if it does not exit in time."""
         self.hang_up()
         self._process.join(END_LIMIT_S)
         if self._process.is_alive():
@@ -124,7 +124,7 @@ class Remote:
 
 
 def close_all(remotes: list[Remote]) -> None:
-    """End them together: none waits for another's grace."""
+    """Stop the processes concurrently."""
     for remote in remotes:
         remote.hang_up()
     for remote in remotes:

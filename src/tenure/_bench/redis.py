@@ -1,7 +1,6 @@
-"""Compares a leader's Redis front end with a stand-alone Redis or Valkey server, using the same client in turn.
+"""Compares a leader's Redis front end with a stand-alone Redis or Valkey server, using the same client.
 
-Everything here is optional: without a server, or without `redis-benchmark` (or `valkey-benchmark`), `missing` says what
-is not there and nothing is measured.
+The comparison is skipped unless both a server and `redis-benchmark` (or `valkey-benchmark`) are installed.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ WRITERS_BEGIN_S = 0.1
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """How hard the client tries: requests a turn, one at a time and 16; after the limit no second round is begun."""
+    """The requests per round, without and with pipelining, and the limits on rounds and time."""
 
     requests: int
     pipelined_requests: int
@@ -60,16 +59,16 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Answers:
-    """What a client says of its load."""
+    """The results that a load generator reports."""
 
-    rate: float  # requests a second
+    rate: float  # requests per second
     p99_ms: float
     count: int
 
 
 @dataclass(frozen=True, slots=True)
 class Weighed:
-    """A load with its cost: the processor time for each request, of the servers and of the client."""
+    """A load's results, with the servers' and the client's CPU time per request."""
 
     answers: Answers
     server_us: float
@@ -86,7 +85,7 @@ class Server:
 
 
 def weighed(processes: Sequence[int], load: Callable[[], Answers]) -> Weighed:
-    """Run `load`, which starts a client and waits for it, against the servers with these process ids."""
+    """Run `load`, and measure the CPU time of the server `processes` and of the client that `load` spawns."""
     servers_s, client_s = processor_seconds(processes), ended_children_seconds()
     answers = load()
     servers_s, client_s = processor_seconds(processes) - servers_s, ended_children_seconds() - client_s
@@ -94,32 +93,32 @@ def weighed(processes: Sequence[int], load: Callable[[], Answers]) -> Weighed:
 
 
 def ended_children_seconds() -> float:
-    """The processor time of the child processes that have ended."""
+    """Return the CPU time of the child processes that have exited."""
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return usage.ru_utime + usage.ru_stime
 
 
 def program(name: str) -> str | None:
-    """`redis-NAME`, or else `valkey-NAME`."""
+    """Find `redis-NAME` or `valkey-NAME` on the PATH."""
     return shutil.which(f"redis-{name}") or shutil.which(f"valkey-{name}")
 
 
 def missing() -> str | None:
-    """What is needed and not there."""
-    gone = [f"redis-{name}" for name in ("server", "benchmark") if program(name) is None]
-    return f"Redis side by side: {' and '.join(gone)} not found" if gone else None
+    """Return the reason to skip this comparison, or None."""
+    absent = [f"redis-{name}" for name in ("server", "benchmark") if program(name) is None]
+    return f"Redis side by side: {' and '.join(absent)} not found" if absent else None
 
 
 def name_of(server: str) -> str:
-    """What the table calls the program `server`, such as "stand-alone Redis 8.8.0"."""
+    """Return the server's label for the table, such as "stand-alone Redis 8.8.0"."""
     done = subprocess.run([server, "--version"], capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
-    found = re.search(r"(\w+ )?[Ss]erver v=(\S+)", done.stdout)
-    return "stand-alone server" if found is None else f"stand-alone {found[1] or 'server '}{found[2]}"
+    match = re.search(r"(\w+ )?[Ss]erver v=(\S+)", done.stdout)
+    return "stand-alone server" if match is None else f"stand-alone {match[1] or 'server '}{match[2]}"
 
 
 @contextmanager
 def stand_alone(directory: Path, *, syncs: bool = False) -> Iterator[Server]:
-    """A server on a port of loopback. It keeps nothing on disk, or with `syncs` syncs each write before it answers."""
+    """Run a server on loopback. With `syncs`, it syncs each write before replying; otherwise it saves nothing."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = int(free.getsockname()[1])
     server = program("server")
@@ -148,30 +147,30 @@ def stand_alone(directory: Path, *, syncs: bool = False) -> Iterator[Server]:
 
 
 def line_of(port: int, command: str | Sequence[str], requests: int, pipeline: int, clients: int) -> list[str]:
-    """`command`: one that the client knows by name, or the words of any."""
+    """Build a `redis-benchmark` command line. `command` is a built-in test's name, or a command's arguments."""
     client = program("benchmark")
     assert client is not None
-    words = ["-t", command, "--csv"] if isinstance(command, str) else ["--csv", *command]
+    arguments = ["-t", command, "--csv"] if isinstance(command, str) else ["--csv", *command]
     return [
         client, "-h", "127.0.0.1", "-p", str(port), "-c", str(clients), "-n", str(requests), "-P", str(pipeline),
-        "-r", "100000", "-d", "64", *words,
+        "-r", "100000", "-d", "64", *arguments,
     ]  # fmt: skip
 
 
 def ask(port: int, command: str | Sequence[str], requests: int, pipeline: int, clients: int = CLIENTS) -> Answers:
-    """Load the server at `port`."""
+    """Run `redis-benchmark` against the server at `port`."""
     line = line_of(port, command, requests, pipeline, clients)
     client = line[0]
     done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
     rows = list(csv.reader(done.stdout.splitlines()))
     if done.returncode != 0 or len(rows) < 2 or "error" in done.stderr.lower():
         raise RuntimeError(f"{client} against port {port}: {done.stderr.strip() or done.stdout.strip()[:200]}")
-    found = dict(zip(rows[0], rows[-1], strict=True))
-    return Answers(float(found["rps"]), float(found["p99_latency_ms"]), requests)
+    columns = dict(zip(rows[0], rows[-1], strict=True))
+    return Answers(float(columns["rps"]), float(columns["p99_latency_ms"]), requests)
 
 
 def ask_among_writes(port: int, requests: int) -> float:
-    """p99 of GET in milliseconds while as many other clients write without pause."""
+    """Measure GET's p99 in milliseconds while half of the clients write continuously."""
     half = CLIENTS // 2
     writers = subprocess.Popen(
         line_of(port, "set", 1_000 * requests, 1, half), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
@@ -187,33 +186,33 @@ def ask_among_writes(port: int, requests: int) -> float:
 
 
 def compare_among_writes(port: int, peer: Server, load: Load) -> Finding:
-    """p99 of GET while half of the clients write."""
-    asked = [partial(ask_among_writes, one, load.requests) for one in (port, peer.port)]
+    """Compare GET's p99 while half of the clients write."""
+    sides = [partial(ask_among_writes, server_port, load.requests) for server_port in (port, peer.port)]
     return found_in_turns(
         f"Redis GET p99, half of {CLIENTS} clients write",
         "ms",
-        list(in_turns(load.rounds, load.limit_s / 2, *asked)),
+        list(in_turns(load.rounds, load.limit_s / 2, *sides)),
         peer.name,
         note="as the client rounds it; here the writes are durable on two disks, there in memory",
     )
 
 
 def compare(port: int, processes: Sequence[int], peer: Server, load: Load) -> Iterator[Finding]:
-    """SET and GET of the leader at `port` against the stand-alone server, in turn.
+    """Compare SET and GET on the leader at `port` with the stand-alone server.
 
-    SET comes first and fills both. A single GET costs the client more than either server, so its rate says little
-    about them. A further row has the processor time of the servers; `processes` has the pids of all members.
+    SET runs first, to fill both stores. An unpipelined GET costs the client more than either server, so its rate says
+    little about them. An extra row therefore compares their CPU time. `processes` holds the pids of all members.
     """
     for command, pipeline, floor in (("set", 16, None), ("set", 1, None), ("get", 1, 0.9), ("get", 16, 0.6)):
         requests = load.requests if pipeline == 1 else load.pipelined_requests
         if (command, pipeline) == ("get", 1):
-            requests *= 3  # the client reports thousandths of seconds, and these are many a second
-        asked = [
+            requests *= 3  # GETs are fast, and the client measures only whole milliseconds
+        sides = [
             partial(weighed, its_processes, partial(ask, its_port, command, requests, pipeline))
             for its_port, its_processes in ((port, processes), (peer.port, [peer.process]))
         ]
-        turns = list(in_turns(load.rounds, load.limit_s / 4, *asked))
-        p99, peer_p99 = (median(one.answers.p99_ms for one in side) for side in zip(*turns, strict=True))
+        turns = list(in_turns(load.rounds, load.limit_s / 4, *sides))
+        p99, peer_p99 = (median(sample.answers.p99_ms for sample in side) for side in zip(*turns, strict=True))
         yield found_in_turns(
             f"Redis {command.upper()}, {CLIENTS} clients" + (f", {pipeline} at a time" if pipeline > 1 else ""),
             "requests/s",
@@ -225,7 +224,9 @@ def compare(port: int, processes: Sequence[int], peer: Server, load: Load) -> It
             + ("" if command == "get" else "; here each is durable on two disks, there in memory"),
         )
         if (command, pipeline) == ("get", 1):
-            client_us, peer_client_us = (median(one.client_us for one in side) for side in zip(*turns, strict=True))
+            client_us, peer_client_us = (
+                median(sample.client_us for sample in side) for side in zip(*turns, strict=True)
+            )
             yield found_in_turns(
                 "processor time of a Redis GET",
                 "us",

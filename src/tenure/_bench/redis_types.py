@@ -1,7 +1,7 @@
 """Compares Redis's data types with a stand-alone server: reads, scripts, writes, a queue, and memory per element.
 
-Reads are compared with the other server, which keeps everything in memory; writes, which are durable on two disks here,
-with this leader's own SET.
+Reads are compared with the other server. Writes are compared with tenure's own SET, because the other server does not
+write to disk.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 
 __all__ = ["run"]
 
-ROUNDS = 9  # single turns of a read came to 0.76 to 1.30 of the other server
-TURNS_LIMIT_S = 7.0  # of a kind of command
-READS = 30_000  # a turn
+ROUNDS = 9  # in single rounds, the ratio for a read varied from 0.76 to 1.30
+TURNS_LIMIT_S = 7.0  # per kind of command
+READS = 30_000  # per round
 WRITES = 8_000
 ELEMENTS = 100_000
 AT_ONCE = 1_000
@@ -60,7 +60,7 @@ def connected(port: int) -> Connection:
 
 
 def prepare(port: int) -> str:
-    """What is read, and the script by its digest."""
+    """Create the keys to read, load the script, and return its digest."""
     client = connected(port)
     client.ask([b"SET", b"string", b"x"], ANSWER_S)
     client.ask([b"HSET", b"hash", *(word for i in range(20) for word in (b"f%d" % i, b"value%d" % i))], ANSWER_S)
@@ -76,16 +76,16 @@ def rate(port: int, words: Sequence[str], requests: int) -> float:
 
 
 def compare_reads(port: int, peer: redis.Server) -> Iterator[Finding]:
-    """Each in turn with the other server."""
+    """Compare each read command with the other server."""
     digest = prepare(port)
     prepare(peer.port)
     commands = READ | {"a script with two reads": ["evalsha", digest, "2", "string", "hash"]}
     for name, words in commands.items():
-        asked = [partial(rate, one, words, READS) for one in (port, peer.port)]
+        sides = [partial(rate, server_port, words, READS) for server_port in (port, peer.port)]
         yield found_in_turns(
             f"{name}, {redis.CLIENTS} clients",
             "requests/s",
-            list(in_turns(ROUNDS, TURNS_LIMIT_S, *asked)),
+            list(in_turns(ROUNDS, TURNS_LIMIT_S, *sides)),
             peer.name,
             goal=Goal("ratio", ">=", 1.0),
             floor=Goal("ratio", ">=", 0.8),
@@ -93,13 +93,13 @@ def compare_reads(port: int, peer: redis.Server) -> Iterator[Finding]:
 
 
 def compare_writes(port: int) -> Iterator[Finding]:
-    """Each in turn with SET."""
+    """Compare each write command with SET."""
     for name, words in WRITTEN.items():
-        asked = [partial(rate, port, one, WRITES) for one in (words, ["set", "k:__rand_int__", VALUE])]
+        sides = [partial(rate, port, command, WRITES) for command in (words, ["set", "k:__rand_int__", VALUE])]
         yield found_in_turns(
             f"{name}, {redis.CLIENTS} clients",
             "requests/s",
-            list(in_turns(ROUNDS, TURNS_LIMIT_S, *asked)),
+            list(in_turns(ROUNDS, TURNS_LIMIT_S, *sides)),
             "SET",
             goal=Goal("ratio", ">=", 0.77),
             floor=Goal("ratio", ">=", 0.5),
@@ -107,7 +107,7 @@ def compare_writes(port: int) -> Iterator[Finding]:
 
 
 def hot_queue(port: int) -> Finding:
-    """Half of the clients wait for what the others push."""
+    """Measure a queue on which half of the clients push and the others block."""
     half = redis.CLIENTS // 2
     sets = rate(port, ["set", "k:__rand_int__", VALUE], WRITES)
     poppers = subprocess.Popen(
@@ -117,9 +117,8 @@ def hot_queue(port: int) -> Finding:
     )
     try:
         began = time.monotonic()
-        redis.ask(
-            port, ["lpush", "queue", VALUE], WRITES + half, 1, half
-        )  # the client may ask for some more than it says
+        # Push a few extra elements, because redis-benchmark may send more pops than requested.
+        redis.ask(port, ["lpush", "queue", VALUE], WRITES + half, 1, half)
         poppers.wait(ANSWER_S)
         took_s = time.monotonic() - began
     finally:
@@ -152,7 +151,7 @@ def element_bytes(port: int, field: str, kind: str) -> float:
 
 
 def compare_memory(port: int, peer: redis.Server) -> Iterator[Finding]:
-    """An element of a large collection."""
+    """Compare the memory per element in large collections."""
     for kind in COLLECTIONS:
         yield Finding(
             f"memory of an element of a {kind}",
@@ -164,14 +163,14 @@ def compare_memory(port: int, peer: redis.Server) -> Iterator[Finding]:
 
 
 def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
-    """Everything, in a minute or two; `tell` hears what is measured and how far that is.
+    """Run the comparison, in a minute or two. Calls `tell` with each step and the fraction completed.
 
     Raises:
         RuntimeError: there is no server to compare with, or it did not start.
     """
     began = time.monotonic()
-    if gone := redis.missing():
-        raise RuntimeError(gone)
+    if skip_reason := redis.missing():
+        raise RuntimeError(skip_reason)
     report = Report()
     with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as folder:
         tell("starting three members", 0.0)

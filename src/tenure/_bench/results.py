@@ -1,4 +1,4 @@
-"""What the suite finds, with what it is judged by: the goals, and how a finding reads in JSON."""
+"""Benchmark findings, their goals, and their formatting."""
 
 from __future__ import annotations
 
@@ -55,20 +55,20 @@ class Goal:
 
     def met_by(self, finding: Finding) -> bool:
         """Whether the finding is within the bound."""
-        found = finding.ratio if self.of == "ratio" else finding.value
-        if found is None:
+        measured = finding.ratio if self.of == "ratio" else finding.value
+        if measured is None:
             raise ValueError(f"{finding.name} has no ratio")
-        return found <= self.bound if self.sign == "<=" else found >= self.bound
+        return measured <= self.bound if self.sign == "<=" else measured >= self.bound
 
 
 def ratio_at_most(bound: float) -> Goal:
-    """A bound on the multiple of the reference."""
+    """Return a goal that limits the ratio to the reference."""
     return Goal("ratio", "<=", bound)
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One line of the report. `value` and `reference` are in `unit`; `turns` are the ratios of turns side by side."""
+    """One line of the report. `value` and `reference` are in `unit`, and `turns` holds each round's ratio."""
 
     name: str
     value: float
@@ -89,16 +89,16 @@ class Finding:
 
     @property
     def met(self) -> bool | None:
-        """Whether the goal is met; None without one."""
+        """Whether the goal is met, or None if there is no goal."""
         return None if self.goal is None else self.goal.met_by(self)
 
     @property
     def floor_met(self) -> bool | None:
-        """Whether the least that must be reached is; None without one."""
+        """Whether the minimum requirement is met, or None if there is none."""
         return None if self.floor is None else self.floor.met_by(self)
 
     def as_dict(self) -> dict[str, Any]:
-        """For JSON."""
+        """Convert to a dict for JSON."""
         scale = UNIT_NS.get(self.unit, 1.0)
         return {
             "name": self.name,
@@ -130,7 +130,7 @@ def found_in_turns(
     reference_samples: Summary | None = None,
     note: str | None = None,
 ) -> Finding:
-    """A finding from turns: (value, reference) of each. It shows the turn with the median ratio."""
+    """Build a finding from each round's (value, reference), using the round with the median ratio."""
     value, reference = median_round(turns)
     return Finding(
         name,
@@ -149,7 +149,7 @@ def found_in_turns(
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """A distribution of latencies for the picture, with that of the skeleton beside it."""
+    """A latency distribution to plot. `bare` holds the skeleton's latencies."""
 
     name: str
     nanoseconds: list[int]
@@ -157,26 +157,26 @@ class Shape:
 
 
 def explanations(findings: Sequence[Finding]) -> dict[str, str]:
-    """The meaning of each term that a table of these findings uses."""
+    """Return the definitions of the terms that these findings use."""
     text = " ".join(f"{finding.name} {finding.reference_name}" for finding in findings)
     used = {term: meaning for term, meaning in TERMS.items() if term in text}
     return {"ratio": "the value divided by its reference; of alternating rounds, the median one is shown", **used}
 
 
 def number(value: float | None) -> str:
-    """A number with four significant digits, or in full from 1,000 on."""
+    """Format a number with four significant digits, or as an integer from 1,000 up."""
     if value is None:
         return ""
     return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.4g}"
 
 
 def times(ratio: float) -> str:
-    """A ratio of any size: 1.25, 22.4, 85,000."""
+    """Format a ratio of any size: 1.25, 22.4, 85,000."""
     return f"{ratio:,.0f}" if ratio >= 99.5 else f"{ratio:.3g}"
 
 
 def ratio_text(ratio: float | None) -> str:
-    """A finding's ratio for a table: 1.25, 0.50, or 1/650 where two decimals would say too little."""
+    """Format a ratio for a table: 1.25, 0.50, or 1/650 if it is too small for two decimals."""
     if ratio is None:
         return ""
     return f"1/{times(1 / ratio)}" if 0 < ratio < 0.02 else f"{ratio:.2f}"

@@ -1,11 +1,10 @@
-"""Quorum rounds and durable writes of one caller, in turn with the skeleton's and on the same cores.
+"""Compares one caller's ReadIndex reads and durable writes with the skeleton's, alternating on the same cores.
 
-Each is compared with a caller of its own kind. A caller in Python needs some microseconds between two calls, in which
-the loops fall asleep again: a hop more, which a compiled caller that calls again at once does not pay. The skeleton's
-callers pay it, or not, as tenure's do.
+Both sides use the same kind of caller. A Python caller takes a few microseconds between calls, during which the event
+loops go back to sleep. That costs an extra wake-up, which a compiled caller avoids.
 
-What is judged is measured where the leader has a core to itself (`placement.apart`), reads on one core as well: there
-nothing but work and switches is left of a round. What the kernel makes of it, left to itself, is told and not judged.
+Goals apply when the leader has its own core (`placement.apart`). For reads, they also apply with all members on one
+core, which measures only work and context switches. Results without pinning are reported, but have no goal.
 """
 
 from __future__ import annotations
@@ -35,10 +34,10 @@ WRITE_P50 = ("p50", 0.5, 1.2, 1.6)
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """One kind of call in one placement: ours, the skeleton's, and what is said about them."""
+    """One kind of call in one placement, with the percentiles to report and their goals."""
 
     name: str
-    method: str  # of `LiveMember`, and of `BareCluster`
+    method: str  # a method that both `LiveMember` and `BareCluster` have
     where: Placement
     suffix: str
     points: tuple[tuple[str, float, float, float | None], ...]
@@ -47,14 +46,14 @@ class Series:
 
 @dataclass(frozen=True, slots=True)
 class Compared:
-    """What came of it."""
+    """The results of `measure_rounds`."""
 
     findings: list[Finding]
     shapes: list[Shape]
 
 
 def all_series(cores: Sequence[int]) -> list[Series]:
-    """What is measured, in the order in which it is told."""
+    """Return the series to measure, in the order of the report."""
     apart, one_core, anywhere = (make(cores, 3) for make in (placement.apart, placement.together, placement.anywhere))
     series = [
         Series("ReadIndex", "reads", apart, "", (P50, P99)),
@@ -81,27 +80,27 @@ def measure_rounds(
     limit_s: float,
     step: Callable[[], None],
 ) -> Compared:
-    """Up to `rounds` rounds of each kind of call, none begun after `limit_s`; `step` is told of each."""
+    """Measure up to `rounds` rounds, stopping early after `limit_s`. Calls `step` after each round."""
     cores = placement.own_cores()
     series = all_series(cores)
     ours, theirs = [Rounds() for _ in series], [Rounds() for _ in series]
 
     def one_turn(order: Sequence[int], *, keep: bool, ours_first: bool = False) -> None:
         for i in order:
-            one = series[i]
-            count = reads if "read" in one.method else writes
+            case = series[i]
+            count = reads if "read" in case.method else writes
             candidates: list[tuple[Sequence[int], Callable[[], array[int]], Rounds]] = [
-                (bare.processes, partial(getattr(bare, one.method), count), theirs[i]),
-                (live.processes, partial(live.on_leader, one.method, count), ours[i]),
+                (bare.processes, partial(getattr(bare, case.method), count), theirs[i]),
+                (live.processes, partial(live.on_leader, case.method, count), ours[i]),
             ]
             for processes, call, into in reversed(candidates) if ours_first else candidates:
-                one.where.apply(processes)
+                case.where.apply(processes)
                 timings = call()
                 if keep:
-                    into.add(timings[len(timings) // 10 :])  # its threads were asleep while the others had their turn
+                    into.add(timings[len(timings) // 10 :])  # drop the first tenth, while the threads wake up
 
     indexes = range(len(series))
-    one_turn(indexes, keep=False)  # warm: buffers grown, code and branches known
+    one_turn(indexes, keep=False)  # warm up buffers, caches and branch predictors
     end = time.monotonic() + limit_s
     for turn in range(rounds):
         if turn >= 2 and time.monotonic() > end:
@@ -113,17 +112,17 @@ def measure_rounds(
     for processes in (live.processes, bare.processes):
         placement.anywhere(cores, 3).apply(processes)
     together = zip(series, ours, theirs, strict=True)
-    findings = [finding for one, own, other in together for finding in findings_of(one, own, other)]
+    findings = [finding for case, own, other in together for finding in findings_of(case, own, other)]
     shapes = [
-        Shape(one.name, list(own.all()), list(other.all()))
-        for one, own, other in zip(series, ours, theirs, strict=True)
-        if one.suffix == ""
+        Shape(case.name, list(own.all()), list(other.all()))
+        for case, own, other in zip(series, ours, theirs, strict=True)
+        if case.suffix == ""
     ]
     return Compared(findings, shapes)
 
 
 def findings_of(series: Series, ours: Rounds, theirs: Rounds) -> Iterator[Finding]:
-    """The lines of the report."""
+    """Yield a finding for each percentile of the series."""
     caller = "in compiled code" if series.method.startswith("compiled") else "in Python"
     for label, fraction, goal, floor in series.points:
         turns = ours.paired_with(theirs, fraction)

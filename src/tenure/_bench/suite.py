@@ -1,7 +1,7 @@
-"""The suite behind `tenure bench`: measures side by side, judges by the goals, knows nothing of terminals and files.
+"""The measurements of `tenure bench`, with their goals. Printing and saving are left to the caller.
 
-tenure and its reference alternate, so that a slow second of the machine hurts both. A row shows the round with the
-median ratio. All that runs in other processes is ended before `run` returns or raises.
+tenure and its reference alternate, so that a brief slowdown of the machine affects both. A row shows the round with
+the median ratio. All child processes are stopped before `run` returns or raises.
 """
 
 from __future__ import annotations
@@ -38,15 +38,15 @@ __all__ = ["FULL", "SHORT", "Effort", "Report", "run"]
 
 PAYLOAD_BYTES = 64
 CALLERS = 64
-COMPARED_UNTIL_S = 55.0  # no comparison with another server is begun later: the whole run must end within 90
+COMPARED_UNTIL_S = 55.0  # no comparison with another server starts after this, so that a run ends within 90 s
 
 
 @dataclass(frozen=True, slots=True)
 class Effort:
-    """How much is measured."""
+    """The size of a run."""
 
     rounds: int
-    reads: int  # of a kind, a round
+    reads: int  # per kind of read and round
     writes: int
     lease_reads: int
     fence_rounds: int
@@ -56,7 +56,7 @@ class Effort:
     encryption_s: float
     apply_entries: int
     redis: redis.Load
-    rounds_limit_s: float  # no further round is begun after that
+    rounds_limit_s: float  # no new round starts after this
 
 
 FULL = Effort(
@@ -91,7 +91,7 @@ SHORT = Effort(
 
 @dataclass(slots=True)
 class Report:
-    """What was found, and on what."""
+    """The results of a run."""
 
     findings: list[Finding] = field(default_factory=list)
     shapes: list[Shape] = field(default_factory=list)
@@ -103,7 +103,7 @@ class Report:
 
 
 def held_fence() -> Fence:
-    """A fence under a lease that outlasts any benchmark."""
+    """Return a fence whose lease outlasts any benchmark."""
     lease, applied = Lease(), AppliedIndex()
     lease.extend(clock.now_ns() + 10**13, lease.generation)
     applied.publish(1)
@@ -111,7 +111,7 @@ def held_fence() -> Fence:
 
 
 def measure_fences(effort: Effort) -> Iterator[Finding]:
-    """The fence by itself, from Python and compiled."""
+    """Time the fence alone, from Python and from compiled code."""
     count = 1_000
     fence = held_fence()
     candidates: dict[str, Callable[[], float]] = {
@@ -151,7 +151,7 @@ def measure_headline(live: LiveCluster, effort: Effort) -> Finding:
 
 
 def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
-    """A lease read on the leader of a live cluster, and reads of a key under that lease."""
+    """Time lease reads and `get` on the leader of a live cluster."""
     fence, whole, get, compiled, monotonic = live.on_leader("lease_rounds", effort.fence_rounds, 1_000)
     each: array[int] = live.on_leader("lease_reads", effort.lease_reads)
     for name, values, samples, note in (
@@ -174,7 +174,7 @@ def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
 
 
 def measure_follower(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
-    """Reads of a key on a follower, with and without `max_age`."""
+    """Time `get` on a follower, with and without `max_age`."""
     each, recent = live.on_follower("follower_gets", 10 * effort.reads)
     samples = summarize(each)
     yield Finding("kv.get(), follower, p50", samples.p50 / 1e3, "us", samples=samples)
@@ -182,7 +182,7 @@ def measure_follower(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
 
 
 def measure_holder(directory: Path, effort: Effort) -> Finding:
-    """Reads of a key on a follower that holds a grant, beside those on its leader."""
+    """Compare `get` on a follower that holds a grant with `get` on its leader."""
     live = LiveCluster(directory, PAYLOAD_BYTES, reads="everywhere")
     try:
         live.on_leader("set_flag")
@@ -195,17 +195,17 @@ def measure_holder(directory: Path, effort: Effort) -> Finding:
 
 
 def measure_lmdb(live: LiveCluster, directory: Path, effort: Effort, report: Report) -> None:
-    """Reads of a key on the leader beside those of LMDB, where it is there."""
-    gone = lmdb_comparison.missing()
-    if gone is not None:
-        report.skipped.append(gone)
+    """Compare `get` on the leader with an LMDB read, if LMDB is installed."""
+    skip_reason = lmdb_comparison.missing()
+    if skip_reason is not None:
+        report.skipped.append(skip_reason)
         return
     turns = live.on_leader("gets_beside_lmdb", str(directory), effort.fence_rounds, 1_000)
     report.findings.append(found_in_turns("kv.get(), beside LMDB", "ns", turns, "py-lmdb"))
 
 
 def measure_saturation(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
-    """As many durable writes as 64 compiled callers get through."""
+    """Measure the write throughput of 64 compiled callers."""
     live.on_leader("saturate", CALLERS, 0.1)
     outcome: dict[str, Any] = live.on_leader("saturate", CALLERS, effort.saturated_s)
     if outcome["failed"] or not outcome["batches"]:
@@ -229,13 +229,13 @@ def measure_saturation(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
 
 def measure_services(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
     """Compare operations on several keys with a write of one key, from one Python caller."""
-    found: dict[str, array[int]] = live.on_leader("services", effort.writes)
-    write = summarize(found["write"])
+    timings: dict[str, array[int]] = live.on_leader("services", effort.writes)
+    write = summarize(timings["write"])
     for name, kind, goal in (
         ("transaction over one key", "transaction", None),
         ("a change until its watcher has it", "told", ratio_at_most(1.2)),
     ):
-        samples = summarize(found[kind])
+        samples = summarize(timings[kind])
         yield Finding(
             name,
             samples.p50 / 1e3,
@@ -268,10 +268,10 @@ def measure_idle(live: LiveCluster, effort: Effort) -> Finding:
 
 
 def measure_redis(live: LiveCluster, directory: Path, effort: Effort, report: Report, began: float) -> None:
-    """The leader's Redis front end beside a stand-alone server, where one is there."""
-    gone = redis.missing()
-    if gone is not None:
-        report.skipped.append(gone)
+    """Compare the leader's Redis front end with a stand-alone server, if one is installed."""
+    skip_reason = redis.missing()
+    if skip_reason is not None:
+        report.skipped.append(skip_reason)
         return
     port: int = live.on_leader("redis_port")
     with redis.stand_alone(directory) as peer:
@@ -284,10 +284,10 @@ def measure_redis(live: LiveCluster, directory: Path, effort: Effort, report: Re
 
 
 def measure_etcd(live: LiveCluster, directory: Path, effort: Effort, report: Report, began: float) -> None:
-    """The leader's durable writes beside those of etcd, where it is there."""
-    gone = etcd.missing_for_writes()
-    if gone is not None:
-        report.skipped.append(gone)
+    """Compare the leader's durable writes with etcd's, if etcd is installed."""
+    skip_reason = etcd.missing_for_writes()
+    if skip_reason is not None:
+        report.skipped.append(skip_reason)
         return
     if time.monotonic() - began > COMPARED_UNTIL_S:
         report.skipped.append("etcd side by side: this machine is too busy now")
@@ -300,14 +300,14 @@ def measure_etcd(live: LiveCluster, directory: Path, effort: Effort, report: Rep
 
 
 class Applier:
-    """Applies in a process of its own, so that its memory can be weighed."""
+    """Applies entries in a separate process, so that its memory use can be measured."""
 
     KEY_BYTES = 16
 
     def apply(self, entries: int, seed: int, singly: bool) -> tuple[float, float, float]:
-        """Entries a second, by the wall and by the processor time used, and bytes of overhead a key.
+        """Apply writes of distinct random keys to an empty store.
 
-        Distinct random keys into an empty store.
+        Returns entries per second of elapsed time, entries per second of CPU time, and overhead bytes per key.
         """
         commands = load.evaluated(entries, value_bytes=PAYLOAD_BYTES, key_space=4 * entries, seed=seed, distinct=True)
         before = resident_bytes()
@@ -321,20 +321,20 @@ class Applier:
         return entries / spent_ns * 1e9, entries / used_ns * 1e9, grown / entries - self.KEY_BYTES - PAYLOAD_BYTES
 
     def fill_map(self, entries: int, seed: int) -> float:
-        """Keys a second that a `std::map` takes."""
+        """Measure insertions per second into a `std::map`."""
         return entries / load.ordered_map_ns(entries, value_bytes=PAYLOAD_BYTES, key_space=4 * entries, seed=seed) * 1e9
 
     def close(self) -> None:
-        """Nothing to end."""
+        """Do nothing; an applier holds no resources."""
 
 
 def resident_bytes() -> int:
-    """The memory of this process that is really there."""
+    """Return this process's resident set size."""
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE")
 
 
 def on_new_applier(method: str, *arguments: object) -> Any:
-    """Call a method of `Applier` in a new process: what one run left on the heap must not serve the next."""
+    """Call a method of `Applier` in a new process, so that no run reuses the heap of an earlier one."""
     applier = Remote("applier", Applier)
     try:
         return applier.call(method, *arguments)
@@ -343,17 +343,17 @@ def on_new_applier(method: str, *arguments: object) -> Any:
 
 
 def measure_apply(effort: Effort) -> Iterator[Finding]:
-    """The inner loop of applying, and what a key costs."""
+    """Measure the apply loop's speed, and the memory overhead per key."""
     rates: list[tuple[float, float]] = []
     single_rates: list[float] = []
     undisturbed: list[float] = []
-    weights: list[float] = []
+    overheads: list[float] = []
     for turn in range(3):
-        rate, by_processor_time, weight = on_new_applier("apply", effort.apply_entries, turn + 1, False)
+        rate, by_processor_time, overhead = on_new_applier("apply", effort.apply_entries, turn + 1, False)
         rates.append((rate / 1e6, on_new_applier("fill_map", effort.apply_entries, turn + 1) / 1e6))
         single_rates.append(on_new_applier("apply", effort.apply_entries, turn + 1, True)[0] / 1e6)
         undisturbed.append(by_processor_time / 1e6)
-        weights.append(weight)
+        overheads.append(overhead)
     yield found_in_turns(
         "apply loop, native machine",
         "million/s",
@@ -372,7 +372,7 @@ def measure_apply(effort: Effort) -> Iterator[Finding]:
     )
     yield Finding(
         "memory overhead a key",
-        median(weights),
+        median(overheads),
         "bytes",
         goal=Goal("value", "<=", 60.0),
         note=f"resident growth less {Applier.KEY_BYTES} bytes of key and {PAYLOAD_BYTES} of value",
@@ -392,9 +392,9 @@ def run(
     """Measure everything.
 
     Args:
-        effort: how much.
-        directory: where the members' directories go for the time of the run; it decides which disk is measured.
-        progress: told what is being done now, and which part of the whole is behind.
+        effort: the size of the run.
+        directory: the parent of the members' temporary directories. It determines which disk is measured.
+        progress: called with the name of the current step and the fraction completed.
         busy_poll_s: the members' setting of that name.
     """
     tell = progress or (lambda what, done: None)

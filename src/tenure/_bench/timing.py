@@ -1,4 +1,4 @@
-"""Numbers from many timings: summaries, medians of rounds, and loops that time a call."""
+"""Timing loops, and statistics of their results."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ __all__ = [
 
 T = TypeVar("T")
 
-MIN_ABOVE = 10  # timings above a percentile
+MIN_ABOVE = 10  # a percentile needs this many slower timings to be meaningful
 
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """What a set of timings looks like."""
+    """The count, range and percentiles of a set of timings."""
 
     n: int
     min: float
@@ -43,7 +43,7 @@ class Summary:
     max: float
 
     def as_dict(self, scale: float = 1.0) -> dict[str, float]:
-        """By the names people know, each divided by `scale`."""
+        """Return the fields for JSON, with the timings divided by `scale`."""
         named = {
             "min": self.min,
             "p50": self.p50,
@@ -56,7 +56,7 @@ class Summary:
 
 
 def percentile(ordered: Sequence[float], fraction: float) -> float:
-    """The smallest value that at least `fraction` of them do not exceed."""
+    """Return the nearest-rank percentile of sorted values."""
     if not ordered:
         raise ValueError("no timings")
     rank = -(-len(ordered) * fraction // 1)  # rounded up
@@ -64,15 +64,15 @@ def percentile(ordered: Sequence[float], fraction: float) -> float:
 
 
 def supports(count: int, fraction: float) -> bool:
-    """Whether so many timings have ten above this percentile.
+    """Whether at least ten of `count` timings lie above this percentile.
 
-    The p99 of a hundred timings is nearly their maximum, which says only whether they met a stall.
+    The p99 of a hundred timings is nearly their maximum, which only shows whether a stall occurred.
     """
     return round(count * (1 - fraction), 6) >= MIN_ABOVE
 
 
 def summarize(values: Iterable[float]) -> Summary:
-    """The summary of timings in any order."""
+    """Summarize timings, which need not be sorted."""
     ordered = sorted(values)
     p50, p90, p99, p99_9 = (percentile(ordered, fraction) for fraction in (0.5, 0.9, 0.99, 0.999))
     return Summary(len(ordered), ordered[0], p50, p90, p99, p99_9, ordered[-1])
@@ -81,8 +81,8 @@ def summarize(values: Iterable[float]) -> Summary:
 def median_round(rounds: Iterable[Sequence[float]]) -> tuple[float, float]:
     """Return the value and the reference of the round with the median ratio.
 
-    A change of the machine's speed meets both sides of a round, so the two medians could come from different speeds.
-    An even count has two rounds in the middle. The earlier one counts, since that favours neither side.
+    Separate medians could come from rounds in which the machine ran at different speeds. With an even number of
+    rounds, the earlier of the two middle ones is used, which favours neither side.
     """
     pairs = [(value, reference) for value, reference in rounds]
     by_ratio = sorted(range(len(pairs)), key=lambda number: pairs[number][0] / pairs[number][1])
@@ -96,7 +96,7 @@ class Rounds:
         self._rounds: list[array[int]] = []
 
     def add(self, values: array[int]) -> None:
-        """Another round."""
+        """Add a round's timings."""
         self._rounds.append(values)
 
     def __len__(self) -> int:
@@ -106,17 +106,17 @@ class Rounds:
         return iter(self._rounds)
 
     def percentiles(self, fraction: float) -> list[float]:
-        """The percentile of each round. Empty unless every round `supports` it."""
+        """Return each round's percentile, or an empty list if any round is too short."""
         if not supports(min(map(len, self._rounds)), fraction):
             return []
         return [percentile(sorted(values), fraction) for values in self._rounds]
 
     def paired_with(self, other: Rounds, fraction: float) -> list[tuple[float, float]]:
-        """Each round's percentile, with `other`'s in the same round. Empty if the rounds are too short."""
+        """Pair each round's percentile with `other`'s. The list is empty if any round is too short."""
         return list(zip(self.percentiles(fraction), other.percentiles(fraction), strict=False))
 
     def all(self) -> array[int]:
-        """Every timing."""
+        """Return the timings of all rounds."""
         together = array("q")
         for values in self._rounds:
             together.extend(values)
@@ -124,7 +124,7 @@ class Rounds:
 
 
 def in_turns(rounds: int, limit_s: float, ours: Callable[[], T], theirs: Callable[[], T]) -> Iterator[tuple[T, T]]:
-    """Yield (ours, theirs) for up to `rounds` turns, and at least one. The two alternate in going first."""
+    """Yield (ours, theirs) for at least one and at most `rounds` rounds, alternating which side runs first."""
     end = time.monotonic() + limit_s
     for turn in range(rounds):
         if turn and time.monotonic() > end:
@@ -138,13 +138,13 @@ def in_turns(rounds: int, limit_s: float, ours: Callable[[], T], theirs: Callabl
 
 
 def processor_seconds(processes: Iterable[int]) -> float:
-    """What these processes, each with all of its threads, have used so far."""
-    # The clock that clock_getcpuclockid(3) names, which Python lacks. /proc counts only in steps of 10 ms.
+    """Return the total CPU time of these processes."""
+    # Compute the clock id like clock_getcpuclockid(3), which Python lacks. /proc has a resolution of only 10 ms.
     return sum(time.clock_gettime(~process << 3 | 2) for process in processes)
 
 
 def call_ns(call: Callable[[], object], count: int) -> float:
-    """Nanoseconds a call, with an eighth of a loop's turn in it."""
+    """Return the mean nanoseconds per call. The loop is unrolled to reduce its overhead."""
     turns = range(count // 8)
     begin = time.perf_counter_ns()
     for _ in turns:
@@ -160,18 +160,18 @@ def call_ns(call: Callable[[], object], count: int) -> float:
 
 
 def clock_cost_ns() -> float:
-    """The nanoseconds that reading the clock adds to the timing of a single call."""
+    """Return the nanoseconds that reading the clock adds to a single call's timing."""
     clock = time.perf_counter_ns
     return median(ended - began for began, ended in [(clock(), clock()) for _ in range(1001)])
 
 
 def each_call_ns(call: Callable[[], object], count: int) -> array[int]:
-    """Nanoseconds of each call, one reading of the clock included."""
+    """Time each call in nanoseconds. Each timing includes one clock reading."""
     clock = time.perf_counter_ns
-    found = array("q")
-    note = found.append
+    timings = array("q")
+    append = timings.append
     for _ in range(count):
         begin = clock()
         call()
-        note(clock() - begin)
-    return found
+        append(clock() - begin)
+    return timings

@@ -1,4 +1,4 @@
-"""Clients of Redis's and DynamoDB's protocols that send one prepared request, so that they add little time."""
+"""Minimal Redis and DynamoDB clients. They repeat one prepared request, to keep their own overhead low."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ KEY, VALUE = b"flag", b"v" * 64
 SCRIPT = b"if redis.call('EXISTS', KEYS[1]) == 1 then return redis.call('GET', KEYS[1]) end"
 TABLE, ITEM_KEY = "flags", {"name": {"S": KEY.decode()}}
 HTTP_OK = b"HTTP/1.1 200"
-# How the replies begin when the member has waited in vain for a leader or a majority. 500 is DynamoDB's UNKNOWN.
+# Prefixes of the replies after a timeout waiting for a leader or a majority. 500 is DynamoDB's UNKNOWN.
 AFTER_A_STALL = (b"-CLUSTERDOWN", b"-TRYAGAIN", b"-UNKNOWN", b"-LOADING", b"HTTP/1.1 500", b"HTTP/1.1 503")
 REPLY_LIMIT_S = 20.0
 
 
 class Exchange(NamedTuple):
-    """A request to a port, and how its reply begins and ends."""
+    """A request, its port, and the expected prefix and suffix of its reply."""
 
     port: int
     request: bytes
@@ -62,7 +62,7 @@ def ask(connection: socket.socket, exchange: Exchange) -> None:
 
 @contextlib.contextmanager
 def connected(exchange: Exchange) -> Iterator[Callable[[], None]]:
-    """Yield a function that makes the exchange over a connection of its own."""
+    """Open a connection, and yield a function that performs the exchange on it."""
     with without_nagle(socket.create_connection((HOST, exchange.port), REPLY_LIMIT_S)) as connection:
         yield partial(ask, connection, exchange)
 
@@ -89,24 +89,24 @@ def dynamodb_exchange(port: int, operation: str, ending: bytes, **arguments: obj
 
 
 def prepared_set(port: int) -> Exchange:
-    """Return the `SET` of the key that is read."""
+    """Return a `SET` of `KEY`."""
     return redis_exchange(port, "OK", b"SET", KEY, VALUE)
 
 
 def prepared_get(port: int) -> Exchange:
-    """Return the `GET` of that key."""
+    """Return a `GET` of `KEY`."""
     return redis_exchange(port, VALUE, b"GET", KEY)
 
 
 def prepared_script(port: int) -> Exchange:
-    """Load a script that reads that key twice, and return its `EVALSHA`."""
+    """Load a script that reads `KEY` twice, and return its `EVALSHA`."""
     digest = hashlib.sha1(SCRIPT, usedforsecurity=False).hexdigest().encode()
     once(redis_exchange(port, digest, b"SCRIPT", b"LOAD", SCRIPT))
     return redis_exchange(port, VALUE, b"EVALSHA", digest, b"1", KEY)
 
 
 def prepared_get_item(port: int) -> Exchange:
-    """Create a table with one item, and return the consistent `GetItem` of that."""
+    """Create a table with one item, and return a consistent `GetItem` for it."""
     schema = {
         "KeySchema": [{"AttributeName": "name", "KeyType": "HASH"}],
         "AttributeDefinitions": [{"AttributeName": "name", "AttributeType": "S"}],
@@ -117,7 +117,7 @@ def prepared_get_item(port: int) -> Exchange:
 
 
 class Clients:
-    """Lives in a process of its own, as the clients of a member do."""
+    """Runs the clients in a separate process, as in a real deployment."""
 
     def time(self, exchange: Exchange, load: Load, seconds: float) -> array[int]:
         """Return the nanoseconds of each exchange under this load."""

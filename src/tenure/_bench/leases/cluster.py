@@ -1,4 +1,4 @@
-"""`Cluster`: three members in three processes, whose connections to each other pass a `Relay` in a fourth."""
+"""Three member processes that reach each other through a `Relay` in a fourth process."""
 
 from __future__ import annotations
 
@@ -30,19 +30,19 @@ __all__ = ["CALLS", "GET", "Cluster", "lacking_extra", "wait_until"]
 GET, REDIS_GET, SCRIPT, GET_ITEM = CALLS = ("get", "Redis GET", "Lua script", "GetItem")
 EXTRAS = {SCRIPT: ("redis", "lupa"), GET_ITEM: ("dynamodb", "httptools msgspec")}
 IDS = (1, 2, 3)
-LINKS = tuple(permutations(IDS, 2))  # the relay's routes, from a member to a member; one for the probe follows
+LINKS = tuple(permutations(IDS, 2))  # the relay's routes as (source, target); the probe's route comes after these
 WAIT_LIMIT_S = 30.0
 
 
 class Served(Protocol):
-    """A `Remote`, or an object of this process that is called in the same way."""
+    """A `Remote`, or a local object with the same interface."""
 
     def call(self, method: str, *arguments: Any) -> Any: ...
     def close(self) -> None: ...
 
 
 def lacking_extra(call: str) -> str | None:
-    """Say what must be installed for one of `CALLS`; None if nothing is missing."""
+    """Return an installation hint for one of `CALLS`, or None if nothing is missing."""
     extra, packages = EXTRAS.get(call, ("", ""))
     if all(map(find_spec, packages.split())):
         return None
@@ -59,13 +59,13 @@ def wait_until(condition: Callable[[], object], what: str) -> None:
 
 
 class Cluster:
-    """Member 1 leads, and serves the reads. A context manager.
+    """A cluster in which member 1 leads and serves the reads. Use it as a context manager.
 
     Attributes:
         leader: member 1.
         followers: the other two.
-        exchanges: the request of each of `CALLS` that a client makes over a socket, if its extra is installed.
-        write: the request of a writer.
+        exchanges: the prepared requests for the `CALLS` that use a socket and whose extra is installed.
+        write: the request that writers send.
     """
 
     def __init__(self, directory: Path, reads: Reads, start_leader: Callable[..., Served] = Remote) -> None:
@@ -106,7 +106,7 @@ class Cluster:
             self.exchanges[GET_ITEM] = clients.prepared_get_item(self.leader.call("serve_dynamodb"))
 
     def await_leader(self) -> None:
-        """Wait until member 1 leads. Another leader is asked to hand over."""
+        """Wait until member 1 leads, asking any other leader to transfer leadership."""
 
         def leads() -> object:
             for follower in self.followers:
@@ -122,7 +122,7 @@ class Cluster:
         self._relay.call("set_delay", delay_ms / 1e3)
 
     def round_trips(self, count: int) -> array[int]:
-        """Return the nanoseconds that a byte takes through the relay and back, `count` times."""
+        """Time `count` round trips of one byte through the relay, in nanoseconds."""
 
         def there_and_back() -> None:
             self._near.sendall(b".")
@@ -132,11 +132,11 @@ class Cluster:
         return each_call_ns(there_and_back, count)
 
     def cut_off_leader(self) -> None:
-        """Keep back all bytes from and to member 1."""
+        """Hold back all traffic to and from member 1."""
         self._relay.call("cut", [route for route, link in enumerate(LINKS) if 1 in link])
 
     def reconnect(self) -> None:
-        """End the cut."""
+        """Undo `cut_off_leader`."""
         self._relay.call("cut", [])
 
     def __enter__(self) -> Self:

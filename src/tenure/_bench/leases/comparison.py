@@ -1,6 +1,6 @@
-"""Runs the comparison: two clusters that differ only in `reads` get the same calls, alternating.
+"""Alternately sends the same calls to two clusters that differ only in `reads`.
 
-Each round passes through all rows, so a change of the machine's speed meets them all.
+Each round measures every row, so that changes in the machine's speed affect them all.
 """
 
 from __future__ import annotations
@@ -29,19 +29,19 @@ if TYPE_CHECKING:
 __all__ = ["BESIDE_WRITERS", "DELAYS_MS", "FULL", "ONE_CALLER", "SHORT", "WRITERS", "Size", "run"]
 
 DELAYS_MS = (0, 1, 10)
-# A caller is due every 64 ms and a writer every 32 ms, so they keep up with round trips of 20 ms.
+# Each caller reads every 64 ms and each writer writes every 32 ms, so round trips of 20 ms cause no backlog.
 ONE_CALLER = Load("one caller")
 MANY_CALLERS = Load("64 callers", callers=64, rate=1000)
 BESIDE_WRITERS = MANY_CALLERS._replace(name="beside writers", has_writers=True)
 WRITERS = Load("writers", callers=16, rate=500)
-# The rows beside writers show what the delay does to many callers. One delay without writers shows what writers add.
+# The rows with writers cover every delay. One delay without writers is enough to show what the writers cost.
 DELAYS_OF = {ONE_CALLER: DELAYS_MS, MANY_CALLERS: (1,), BESIDE_WRITERS: DELAYS_MS}
 ROUNDS_LIMIT_S = 150.0  # a slow machine gets fewer rounds
-ROUND_TRIPS = 5  # before each row of one caller
+ROUND_TRIPS = 5  # probes of the relay per single-caller row
 
 
 class Size(NamedTuple):
-    """How many rounds there are, and for how long a round measures each side of a row."""
+    """The number of rounds, and the time spent on each side of a row per round."""
 
     rounds: int
     seconds: float
@@ -51,7 +51,7 @@ FULL, SHORT = Size(5, 0.5), Size(1, 0.04)
 
 
 def run(size: Size, directory: Path | None, report: Callable[[str, float], None]) -> Comparison:
-    """Measure all rows, and then the timeline. `report` gets what happens next, and the fraction that is done."""
+    """Measure all rows, and then the timeline. Calls `report` with the next step and the fraction completed."""
     began = time.monotonic()
     calls = [call for call in CALLS if lacking_extra(call) is None]
     rows = [Row(call, load, delay_ms) for load, delays in DELAYS_OF.items() for call in calls for delay_ms in delays]

@@ -1,4 +1,4 @@
-"""The loads that make calls and time them. Each timing is that of a single call, with one reading of the clock."""
+"""Load generators. They time calls individually, so each timing includes one clock reading."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ if TYPE_CHECKING:
 
 __all__ = ["Load", "nothing", "timed"]
 
-MAX_CALLS = 3000  # of a caller without a rate, in one round
+MAX_CALLS = 3000  # per round, for a load without a fixed rate
 START_LIMIT_S = 20.0
 
 
 class Load(NamedTuple):
-    """How calls are made.
+    """A pattern of calls.
 
     Attributes:
-        name: for tables.
-        callers: how many threads call, each with a connection of its own.
-        rate: the calls of all callers in a second. None: one caller makes each call when the last has returned.
-        has_writers: whether other clients write meanwhile.
+        name: the label in tables.
+        callers: the number of threads, each with its own connection.
+        rate: the total calls per second, or None if one caller makes calls back to back.
+        has_writers: whether other clients write concurrently.
     """
 
     name: str
@@ -35,7 +35,7 @@ class Load(NamedTuple):
 
 
 def nothing() -> None:
-    """The call whose timings show what the clock and the load cost by themselves."""
+    """Do nothing. Timing this shows the overhead of the clock and the load generator."""
 
 
 def timed(calls: Sequence[Callable[[], object]], load: Load, seconds: float) -> array[int]:
@@ -46,16 +46,16 @@ def timed(calls: Sequence[Callable[[], object]], load: Load, seconds: float) -> 
 
 
 def one_after_another(call: Callable[[], object], seconds: float) -> array[int]:
-    clock, found = time.perf_counter_ns, array("q")
+    clock, timings = time.perf_counter_ns, array("q")
     end = clock() + seconds * 1e9
     for _ in range(MAX_CALLS):
         began = clock()
         call()
         ended = clock()
-        found.append(ended - began)
+        timings.append(ended - began)
         if ended > end:
             break
-    return found
+    return timings
 
 
 def at_fixed_rate(calls: Sequence[Callable[[], object]], rate: int, seconds: float) -> array[int]:
@@ -66,15 +66,15 @@ def at_fixed_rate(calls: Sequence[Callable[[], object]], rate: int, seconds: flo
     all_exist = threading.Barrier(len(calls), lambda: start.append(clock() + 10_000_000), START_LIMIT_S)
 
     def caller(number: int) -> list[int]:
-        call, found = calls[number], []
+        call, timings = calls[number], []
         all_exist.wait()
         for due in range(start[0] + number * gap_ns, start[0] + round(seconds * 1e9), len(calls) * gap_ns):
             if (early_ns := due - clock()) > 0:
                 time.sleep(early_ns / 1e9)
             call()
-            found.append(clock() - due)
-        time.sleep(max(0.0, (start[0] - clock()) / 1e9 + seconds))  # a thread that ends would hold up the others' calls
-        return found
+            timings.append(clock() - due)
+        time.sleep(max(0.0, (start[0] - clock()) / 1e9 + seconds))  # exiting early would delay other threads' calls
+        return timings
 
     with ThreadPoolExecutor(len(calls)) as threads:
         return array("q", chain.from_iterable(threads.map(caller, range(len(calls)))))

@@ -1,4 +1,4 @@
-"""`Member`: one member of the comparison, with the calls that must be made inside its process."""
+"""A member for the lease comparison, with the measurements that must run in its process."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ READ_LIMIT_S = 0.1
 
 
 class Counts(NamedTuple):
-    """What a member's reads have cost so far.
+    """A member's read counters.
 
     Attributes:
         rounds: how often the member has asked a quorum. Reads that arrive together can share a round.
@@ -51,11 +51,11 @@ class Counts(NamedTuple):
 
 
 class Read(NamedTuple):
-    """A read of the counter. Instants are those of the lease clock, which all processes of a machine share."""
+    """A read of the counter. Times come from the lease clock, which all processes on a machine share."""
 
     began_ns: int
     ended_ns: int
-    value: int | None  # None: the read failed
+    value: int | None  # None if the read failed
     lease_expiry_ns: int
 
 
@@ -82,7 +82,7 @@ class Recording(Generic[T]):
                 self.results.append(result)
 
     def stop(self) -> list[T]:
-        """Return the results, or raise the exception that has ended the thread."""
+        """Stop the thread and return its results, or raise its exception."""
         self._is_over.set()
         self._thread.shutdown()
         self._outcome.result()
@@ -93,7 +93,7 @@ class Member:
     """A member with the default timers. See `Cluster`."""
 
     def __init__(self, directory: str, cluster_id: bytes, id: int, addresses: dict[int, str], reads: Reads) -> None:
-        """`addresses` are those at which this member reaches the others."""
+        """Start the member, which reaches its peers at `addresses`."""
         config = Config(reads=reads, tells_address=False, stall_limit_s=STALL_LIMIT_S)
         self.engine = NativeEngine(
             KeyValueMachine(),
@@ -123,15 +123,15 @@ class Member:
             self.engine.transfer_leadership(target)
 
     def term(self) -> int:
-        """This member's Raft term."""
+        """Return this member's Raft term."""
         return self.engine.status().term
 
     def set_key(self) -> None:
-        """Write the key that is read."""
+        """Write `KEY`."""
         self.store.set(KEY, VALUE)
 
     def redis_port(self) -> int:
-        """The port for Redis clients."""
+        """Return the port for Redis clients."""
         return int(str(self.engine.redis_address).rpartition(":")[2])
 
     def serve_dynamodb(self) -> int:
@@ -141,7 +141,7 @@ class Member:
         return self._closing.enter_context(serve(self.store, f"{HOST}:0", upkeep=False)).port
 
     def counts(self) -> Counts:
-        """See `Counts`."""
+        """Return the read counters."""
         misses = self.engine._core.fence.read_counts()[1] + self.engine.redis_counters["lease_misses"]
         return Counts(self.engine.status().counters["reads"], misses)
 
@@ -150,7 +150,7 @@ class Member:
         return timed([partial(self.store.get, KEY)] * load.callers, load, seconds)
 
     def time_nothing(self, load: Load, seconds: float) -> array[int]:
-        """The same for an empty function."""
+        """Like `time_get`, for an empty function."""
         return timed([nothing] * load.callers, load, seconds)
 
     def start_reading(self) -> None:
@@ -162,7 +162,7 @@ class Member:
         self._recording = Recording(self._write, WRITE_PAUSE_S)
 
     def latest(self) -> Read | Write | None:
-        """The last read or write so far."""
+        """Return the latest read or write, if any."""
         return self._recording.results[-1] if self._recording is not None and self._recording.results else None
 
     def stop(self) -> list[Read | Write]:
@@ -184,6 +184,6 @@ class Member:
         return Write(now_ns(), commands.outcome(result.value or b""), result.term)
 
     def close(self) -> None:
-        """Stop at once."""
+        """Stop without transferring leadership."""
         self._closing.close()
         self.stop()

@@ -1,4 +1,4 @@
-"""The two plots of the comparison of leases: latency against delay, and the timeline of a leader that is cut off."""
+"""Plots the lease comparison: latency against delay, and the timeline of a leader that is cut off."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ BANDS = (0.99, 0.9)  # one caller makes too few calls for a p99 at a round trip 
 
 
 def titled(height: float, title: str, caption: str) -> Any:
-    """A figure that is `height` inches high."""
+    """Create a titled figure that is `height` inches high."""
     figure = new_figure(height)
     figure.text(0.03, 1 - 0.4 / height, title, fontsize=17, fontweight="bold", color=INK)
     figure.text(0.03, 1 - 0.55 / height, caption, fontsize=9.5, color=MUTED, va="top", linespacing=1.4)
@@ -45,7 +45,7 @@ def titled(height: float, title: str, caption: str) -> Any:
 
 
 def write_delays(comparison: Comparison, path: Path) -> None:
-    """Draw a panel for each call: above for one caller, and below for many callers beside writers."""
+    """Draw two panels per call: one caller on top, and many callers with concurrent writers below."""
     trips = ", ".join(map(spoken, comparison.round_trips_ns.values()))
     figure = titled(
         8.0,
@@ -81,9 +81,9 @@ def write_delays(comparison: Comparison, path: Path) -> None:
 
 
 def percentiles_of(row: Row, fraction: float) -> list[float]:
-    """A percentile of the lease and of ReadIndex, over all rounds.
+    """Return a percentile over all rounds, for lease reads and for ReadIndex.
 
-    Each row has another median round, so the values of those rounds would show the machine's changes as a slope.
+    The median round differs between rows, so using it would plot changes in the machine's speed as a slope.
     """
     return [percentile(sorted(side.timings.all()), fraction) for side in (row.lease, row.read_index)]
 

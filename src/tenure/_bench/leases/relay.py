@@ -1,6 +1,6 @@
-"""`Relay`: a network on loopback that delays bytes or keeps them back. It needs no privileges.
+"""A TCP relay on loopback that delays or holds back traffic. It needs no privileges.
 
-Each chunk leaves one delay after its own arrival, so chunks overlap as on a real link. One thread moves all bytes.
+Each chunk's delay starts when it arrives, so chunks overlap as on a real link. One thread moves all bytes.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ CHUNK_BYTES = 1 << 16
 
 
 def without_nagle(connection: socket.socket) -> socket.socket:
-    """Make a connection send small messages at once."""
+    """Make a connection send small messages immediately."""
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return connection
 
@@ -36,7 +36,7 @@ class Direction:
 
     route: int
     target: socket.socket
-    chunks: deque[tuple[float, bytes]] = field(default_factory=deque)  # with when each is due; an empty one is the end
+    chunks: deque[tuple[float, bytes]] = field(default_factory=deque)  # (due time, data); empty data marks EOF
     is_open: bool = True
 
 
@@ -44,10 +44,10 @@ class Relay:
     """Listens on one port for each *route*, and forwards its connections to that route's target."""
 
     def __init__(self, targets: Sequence[int]) -> None:
-        """`targets` are ports. A route's number is its position there."""
+        """Start a route for each port in `targets`. Routes are numbered in that order."""
         self._targets = targets
         self._listeners = [socket.create_server((HOST, 0)) for _ in targets]
-        self._directions: dict[socket.socket, Direction] = {}  # by the socket that they read
+        self._directions: dict[socket.socket, Direction] = {}  # keyed by source socket
         self._delay_s = 0.0
         self._cut: frozenset[int] = frozenset()
         self._is_closed = False
@@ -55,7 +55,7 @@ class Relay:
         self._thread.start()
 
     def ports(self) -> list[int]:
-        """The port of each route."""
+        """Return each route's listening port."""
         return [listener.getsockname()[1] for listener in self._listeners]
 
     def set_delay(self, delay_s: float) -> None:
@@ -63,15 +63,15 @@ class Relay:
         self._delay_s = delay_s
 
     def cut(self, routes: Iterable[int]) -> None:
-        """Keep back all bytes of these routes, as a network that loses packets does. All other routes deliver."""
+        """Hold back all traffic on these routes, as if packets were lost, and resume all other routes."""
         self._cut = frozenset(routes)
 
     def close(self) -> None:
-        """End the thread, and close all sockets."""
+        """Stop the thread, and close all sockets."""
         self._is_closed = True
         self._thread.join()
-        for one in (*self._listeners, *self._directions):
-            one.close()
+        for sock in (*self._listeners, *self._directions):
+            sock.close()
 
     def _run(self) -> None:
         while not self._is_closed:
@@ -89,7 +89,7 @@ class Relay:
         client, _ = listener.accept()
         try:
             server = socket.create_connection((HOST, self._targets[route]))
-        except OSError:  # that member has not started yet, and its peer dials again
+        except OSError:  # the target has not started yet; its peer will retry
             client.close()
             return
         self._directions[client] = Direction(route, without_nagle(server))
@@ -103,7 +103,7 @@ class Relay:
         direction.chunks.append((time.monotonic() + self._delay_s, chunk))
 
     def _deliver(self) -> float:
-        """Send the chunks that are due. Returns the seconds until the next one is."""
+        """Send the chunks that are due, and return the seconds to wait before the next call."""
         next_due = time.monotonic() + POLL_S
         for source, direction in list(self._directions.items()):
             chunks = direction.chunks
@@ -112,10 +112,10 @@ class Relay:
                     next_due = min(next_due, chunks[0][0])
                     break
                 if chunk := chunks.popleft()[1]:
-                    with contextlib.suppress(OSError):  # reading that socket shows its end
+                    with contextlib.suppress(OSError):  # the next read from that socket detects the disconnect
                         direction.target.sendall(chunk)
                 else:
-                    for one in (source, direction.target):
-                        self._directions.pop(one).chunks.clear()
-                        one.close()
+                    for sock in (source, direction.target):
+                        self._directions.pop(sock).chunks.clear()
+                        sock.close()
         return max(0.0, next_due - time.monotonic())

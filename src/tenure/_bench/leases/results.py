@@ -1,4 +1,4 @@
-"""What the comparison of leases finds, how that reads in JSON, and the goals that it is judged by."""
+"""The results of the lease comparison, with their goals and JSON form."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Comparison", "Row", "Side"]
 
-PERCENTILES = {"p50": (0.5, 1), "p99": (0.99, 100), "p99.9": (0.999, 1000)}  # with the calls that each needs
+PERCENTILES = {"p50": (0.5, 1), "p99": (0.99, 100), "p99.9": (0.999, 1000)}  # (fraction, minimum number of calls)
 MAX_SLOWDOWN = ratio_at_most(1.2)
 MAX_PERCENT_WITH_MESSAGES = Goal("value", "<=", 0.01)
 
@@ -27,7 +27,7 @@ class Side:
     """The calls of one row under one setting of `reads`."""
 
     timings: Rounds = field(default_factory=Rounds)
-    rounds: int = 0  # of the quorum
+    rounds: int = 0  # quorum rounds
     misses: int = 0
     writes: int = 0
 
@@ -42,7 +42,7 @@ class Side:
         return [percentile(sorted(timings), 0.5) for timings in self.timings]
 
     def percentiles_ns(self) -> dict[str, float | None]:
-        """p50, p99 and p99.9 of all calls. None where there are too few calls for one."""
+        """Return p50, p99 and p99.9 of all calls. A percentile is None if there are too few calls."""
         ordered = sorted(self.timings.all())
         return {
             name: percentile(ordered, fraction) if len(ordered) >= needed else None
@@ -50,7 +50,7 @@ class Side:
         }
 
     def as_dict(self) -> dict[str, Any]:
-        """For JSON."""
+        """Convert to a dict for JSON."""
         return {
             "calls": self.calls,
             **{f"{name}_ns": value for name, value in self.percentiles_ns().items()},
@@ -82,7 +82,7 @@ class Row:
         return read_index_ns / lease_ns
 
     def as_dict(self) -> dict[str, Any]:
-        """For JSON."""
+        """Convert to a dict for JSON."""
         lease_ns, read_index_ns = self.medians_ns
         return {
             "call": self.call,
@@ -101,12 +101,12 @@ class Comparison:
     """All results of a run.
 
     Attributes:
-        rows: in the order of the table.
-        round_trips_ns: the median round trip through the relay, by the delay in milliseconds.
+        rows: the table's rows, in order.
+        round_trips_ns: the median round trip through the relay, keyed by the delay in milliseconds.
         clock_ns: what reading the clock adds to each timing.
         wakeup_ns: the median timing of an empty function at the fixed rate, where a caller must first wake up.
-        timeline: of the leader that was cut off.
-        skipped: the calls that were left out, each with the remedy.
+        timeline: the events after the leader was cut off.
+        skipped: the skipped calls, each with an installation hint.
         seconds: how long the run took.
     """
 
@@ -128,7 +128,7 @@ class Comparison:
         return [*self._slowdowns(), Finding(name, 100 * asked / calls, "%", goal=goal, floor=goal)]
 
     def _slowdowns(self) -> Iterator[Finding]:
-        """The lease's p50 at the longest delay against that at none, round by round."""
+        """Compare the p50 of lease reads at the longest delay with their p50 without delay."""
         undelayed = {(row.call, row.load): row for row in self.rows if row.delay_ms == 0}
         for row in self.rows:
             if row.delay_ms == max(self.round_trips_ns):
@@ -138,7 +138,7 @@ class Comparison:
                 yield found_in_turns(name, "us", turns, "without delay", goal=MAX_SLOWDOWN, floor=MAX_SLOWDOWN)
 
     def as_dict(self) -> dict[str, Any]:
-        """For JSON."""
+        """Convert to a dict for JSON."""
         return {
             "rows": [row.as_dict() for row in self.rows],
             "round_trips": [{"delay_ms": delay, "p50_ns": trip} for delay, trip in self.round_trips_ns.items()],

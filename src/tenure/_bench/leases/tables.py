@@ -1,4 +1,4 @@
-"""The comparison of leases as tables and sentences for a terminal. It needs the extra `cli`."""
+"""Prints the lease comparison to a terminal. Requires the `cli` extra."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def cells_of(side: Side, median_ns: float) -> Iterator[str]:
 
 
 def table_of(rows: Iterable[Row], round_trips_ns: Mapping[int, float]) -> Table:
-    """Return the table of rows with the same load. Each has two lines, so that it fits 80 columns."""
+    """Build the table for one load. Each row takes two lines, to fit in 80 columns."""
     table = Table(box=None, header_style="dim", padding=(0, 1, 0, 0), pad_edge=False)
     for heading in ("call", "delay", "round trip", "reads", "p50", "p99", "p99.9", "rounds", "ratio"):
         table.add_column(heading, justify="left" if heading in {"call", "reads"} else "right", no_wrap=True)

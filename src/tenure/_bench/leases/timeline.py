@@ -1,4 +1,4 @@
-"""Cuts off a leader that holds a lease, records what it reads meanwhile, and finds the reads that were stale.
+"""Cuts off a leader that holds a lease, records its reads, and checks whether any were stale.
 
 The leader reads a counter all the time, and a follower increments it. A read is stale if it returns less than an
 increment that was acknowledged before the read began.
@@ -23,13 +23,13 @@ if TYPE_CHECKING:
 __all__ = ["DELAY_MS", "Timeline", "record"]
 
 DELAY_MS = 1
-MARGIN_S = 0.3  # of each phase, beyond the event that it waits for
+MARGIN_S = 0.3  # how long each phase continues after the event that it waits for
 ATTEMPTS = 5
 
 
 @dataclass(frozen=True, slots=True)
 class Timeline:
-    """What happened around one cut. `term` is the cut-off leader's, and `writes` are in their order."""
+    """The reads and writes around one network cut, in order. `term` is the cut-off leader's term."""
 
     term: int
     cut_ns: int
@@ -61,7 +61,7 @@ class Timeline:
 
     @property
     def events_ms(self) -> dict[str, float]:
-        """The events after the cut, by name. The last lease read counts from when it began."""
+        """The time of each event after the cut. For the last lease read, this is its start."""
         first_write = next(write for write in self.writes if write.term > self.term)
         expiry_ns = max(read.lease_expiry_ns for read in self.reads if read.ended_ns < self.reconnected_ns)
         return {
@@ -72,7 +72,7 @@ class Timeline:
         }
 
     def as_dict(self) -> dict[str, Any]:
-        """For JSON."""
+        """Convert to a dict for JSON."""
         return {
             "delay_ms": DELAY_MS,
             "ms_after_the_cut": self.events_ms,
@@ -97,7 +97,7 @@ def record(cluster: Cluster) -> Timeline:
 
 
 def attempt(cluster: Cluster) -> tuple[Timeline, bool]:
-    """Returns the timeline, and whether the member still led when it was cut off."""
+    """Cut the leader off once. Return the timeline, and whether it was still the leader at the cut."""
     reader, writer = cluster.leader, cluster.followers[0]
 
     def has_written_after(term: int) -> bool:
