@@ -51,7 +51,7 @@ def missing_for_writes() -> str | None:
 def rate_and_cost(
     names: tuple[str, str],
     unit: str,
-    turns: Sequence[tuple[redis.Weighed, redis.Weighed]],
+    turns: Sequence[tuple[redis.LoadCost, redis.LoadCost]],
     reference_name: str,
     goals: tuple[Goal, Goal] | tuple[None, None] = (None, None),
 ) -> Iterator[Finding]:
@@ -87,7 +87,7 @@ def compare(live: LiveCluster, peer: Clients, load: redis.Load) -> Iterator[Find
     return rate_and_cost(
         (f"durable SET, {CLIENTS} clients", "processor time of a durable SET"),
         "writes/s",
-        list(in_turns(load.rounds, load.limit_s, partial(redis.weighed, live.processes, sets), puts)),
+        list(in_turns(load.rounds, load.limit_s, partial(redis.measure_cost, live.processes, sets), puts)),
         f"etcd {peer.members.version}, {interface}",
         (Goal("ratio", ">=", 5.0), Goal("ratio", "<=", 0.2)),
     )

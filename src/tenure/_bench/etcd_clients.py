@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Literal
 
 from tenure._bench.etcd_cluster import metric
 from tenure._bench.live import KEY_SPACE
-from tenure._bench.redis import LOAD_LIMIT_S, Answers, weighed
+from tenure._bench.redis import LOAD_LIMIT_S, Answers, measure_cost
 from tenure._bench.timing import percentile
 from tenure._wire.varints import encode_varint
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from tenure._bench.etcd_cluster import Members
-    from tenure._bench.redis import Weighed
+    from tenure._bench.redis import LoadCost
 
 __all__ = ["GRPC_KEY", "Clients", "Method"]
 
@@ -101,27 +101,27 @@ class Clients:
     directory: Path
     payload_bytes: int
 
-    def grpc(self, method: Method, requests: int, connections: int, pipeline: int = 1) -> Weighed:
+    def grpc(self, method: Method, requests: int, connections: int, pipeline: int = 1) -> LoadCost:
         """Call `method` through gRPC, with `pipeline` calls at a time on each connection."""
         # Failed gRPC calls also have HTTP status 200, so count the successes in the member's metrics.
         succeeded = partial(
             metric, self.members.port, f'grpc_server_handled_total{{grpc_code="OK",grpc_method="{method}",'
         )
         before = succeeded()
-        measured = weighed(self.members.processes, partial(self._h2load, method, requests, connections, pipeline))
+        measured = measure_cost(self.members.processes, partial(self._h2load, method, requests, connections, pipeline))
         if (count := succeeded() - before) < measured.answers.count:
             raise RuntimeError(f"only {count:.0f} of {measured.answers.count} calls of etcd's {method} succeeded")
         return measured
 
-    def gateway(self, method: Method, connections: int) -> Weighed:
+    def gateway(self, method: Method, connections: int) -> LoadCost:
         """Call `method` through the JSON gateway."""
         script = GATEWAY_PRELUDE % (self.payload_bytes, KEY_SPACE - 1) + GATEWAY_REQUESTS[method]
-        return weighed(self.members.processes, partial(self._wrk, script, connections))
+        return measure_cost(self.members.processes, partial(self._wrk, script, connections))
 
-    def keys_api(self, connections: int) -> Weighed:
+    def keys_api(self, connections: int) -> LoadCost:
         """Write through the v2 keys API."""
         script = KEYS_API_PUT % (self.payload_bytes, KEY_SPACE - 1)
-        return weighed(self.members.processes, partial(self._wrk, script, connections))
+        return measure_cost(self.members.processes, partial(self._wrk, script, connections))
 
     def _h2load(self, method: Method, requests: int, connections: int, pipeline: int) -> Answers:
         body, log = self.directory / "request.grpc", self.directory / "requests.tsv"

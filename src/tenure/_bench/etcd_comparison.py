@@ -90,7 +90,7 @@ def compare(live: LiveCluster, peer: Clients, effort: Effort, *, grpc: bool) -> 
         yield from etcd.rate_and_cost(
             (name, f"processor time of {name}"),
             "requests/s",
-            list(in_turns(effort.rounds, effort.limit_s, partial(redis.weighed, live.processes, load), theirs)),
+            list(in_turns(effort.rounds, effort.limit_s, partial(redis.measure_cost, live.processes, load), theirs)),
             f"etcd {peer.members.version}, {'gRPC' if grpc else 'JSON gateway'}",
         )
 
@@ -116,16 +116,16 @@ def etcd_watched_ns(port: int, count: int) -> array[int]:
     return timings
 
 
-def measure(live: LiveCluster, peer: Clients, effort: Effort, tell: Callable[[str, float], None]) -> Report:
+def measure(live: LiveCluster, peer: Clients, effort: Effort, progress: Callable[[str, float], None]) -> Report:
     """Run all comparisons on two running clusters."""
     report = Report()
     grpc = shutil.which("h2load") is not None
     if not grpc:
         report.skipped.append(f"etcd through gRPC, which is faster than its JSON gateway: it needs {etcd.H2LOAD}")
-    tell("writes, transactions, reads", 0.1)
+    progress("writes, transactions, reads", 0.1)
     report.findings.extend(compare(live, peer, effort, grpc=grpc))
-    tell("watchers", 0.9)
-    ours = summarize(live.on_leader("services", effort.watched)["told"])
+    progress("watchers", 0.9)
+    ours = summarize(live.on_leader("services", effort.watched)["watched"])
     theirs = summarize(etcd_watched_ns(peer.members.port, effort.watched))
     report.findings.append(
         Finding(
@@ -141,8 +141,8 @@ def measure(live: LiveCluster, peer: Clients, effort: Effort, tell: Callable[[st
     return report
 
 
-def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
-    """Run the comparison, in about a minute. Calls `tell` with each step and the fraction completed.
+def run(directory: Path | None, progress: Callable[[str, float], None]) -> Report:
+    """Run the comparison, in about a minute. Calls `progress` with each step and the fraction completed.
 
     Raises:
         RuntimeError: there is no etcd to compare with, or it did not start.
@@ -151,11 +151,11 @@ def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
     if skip_reason := etcd.missing():
         raise RuntimeError(skip_reason)
     with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as folder:
-        tell("starting three members of each", 0.0)
+        progress("starting three members of each", 0.0)
         live = LiveCluster(Path(folder), PAYLOAD_BYTES)
         try:
             with three_members(Path(folder)) as members:
-                report = measure(live, Clients(members, Path(folder), PAYLOAD_BYTES), Effort(), tell)
+                report = measure(live, Clients(members, Path(folder), PAYLOAD_BYTES), Effort(), progress)
         finally:
             live.close()
     report.seconds = time.monotonic() - began

@@ -31,14 +31,14 @@ def idle_share(live: LiveCluster) -> float:
     return 100 * (sum(live.on_all("cpu_ns")) - before) / (time.monotonic_ns() - began)
 
 
-def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
-    """Measure 1, 16 and 256 groups. Calls `tell` with each step and the fraction completed."""
+def run(directory: Path | None, progress: Callable[[str, float], None]) -> Report:
+    """Measure 1, 16 and 256 groups. Calls `progress` with each step and the fraction completed."""
     began = time.monotonic()
     report = Report()
     idle, rates, memory = {}, {}, {}
     for turn, count in enumerate(COUNTS):
         with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as folder:
-            tell(f"{count} groups", turn / len(COUNTS))
+            progress(f"{count} groups", turn / len(COUNTS))
             live = LiveCluster(Path(folder), PAYLOAD_BYTES, groups=count)
             try:
                 idle[count] = idle_share(live)

@@ -29,16 +29,16 @@ __all__ = [
     "CLIENTS",
     "Answers",
     "Load",
+    "LoadCost",
     "Server",
-    "Weighed",
     "ask",
+    "benchmark_command",
     "compare",
     "compare_among_writes",
-    "line_of",
+    "measure_cost",
     "missing",
     "program",
     "stand_alone",
-    "weighed",
 ]
 
 START_LIMIT_S = 5.0
@@ -67,7 +67,7 @@ class Answers:
 
 
 @dataclass(frozen=True, slots=True)
-class Weighed:
+class LoadCost:
     """A load's results, with the servers' and the client's CPU time per request."""
 
     answers: Answers
@@ -84,12 +84,12 @@ class Server:
     name: str
 
 
-def weighed(processes: Sequence[int], load: Callable[[], Answers]) -> Weighed:
+def measure_cost(processes: Sequence[int], load: Callable[[], Answers]) -> LoadCost:
     """Run `load`, and measure the CPU time of the server `processes` and of the client that `load` spawns."""
     servers_s, client_s = processor_seconds(processes), ended_children_seconds()
     answers = load()
     servers_s, client_s = processor_seconds(processes) - servers_s, ended_children_seconds() - client_s
-    return Weighed(answers, servers_s / answers.count * 1e6, client_s / answers.count * 1e6)
+    return LoadCost(answers, servers_s / answers.count * 1e6, client_s / answers.count * 1e6)
 
 
 def ended_children_seconds() -> float:
@@ -146,7 +146,7 @@ def stand_alone(directory: Path, *, syncs: bool = False) -> Iterator[Server]:
             process.wait()
 
 
-def line_of(port: int, command: str | Sequence[str], requests: int, pipeline: int, clients: int) -> list[str]:
+def benchmark_command(port: int, command: str | Sequence[str], requests: int, pipeline: int, clients: int) -> list[str]:
     """Build a `redis-benchmark` command line. `command` is a built-in test's name, or a command's arguments."""
     client = program("benchmark")
     assert client is not None
@@ -159,7 +159,7 @@ def line_of(port: int, command: str | Sequence[str], requests: int, pipeline: in
 
 def ask(port: int, command: str | Sequence[str], requests: int, pipeline: int, clients: int = CLIENTS) -> Answers:
     """Run `redis-benchmark` against the server at `port`."""
-    line = line_of(port, command, requests, pipeline, clients)
+    line = benchmark_command(port, command, requests, pipeline, clients)
     client = line[0]
     done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
     rows = list(csv.reader(done.stdout.splitlines()))
@@ -173,7 +173,7 @@ def ask_among_writes(port: int, requests: int) -> float:
     """Measure GET's p99 in milliseconds while half of the clients write continuously."""
     half = CLIENTS // 2
     writers = subprocess.Popen(
-        line_of(port, "set", 1_000 * requests, 1, half), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+        benchmark_command(port, "set", 1_000 * requests, 1, half), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
     )
     try:
         time.sleep(WRITERS_BEGIN_S)
@@ -208,7 +208,7 @@ def compare(port: int, processes: Sequence[int], peer: Server, load: Load) -> It
         if (command, pipeline) == ("get", 1):
             requests *= 3  # GETs are fast, and the client measures only whole milliseconds
         sides = [
-            partial(weighed, its_processes, partial(ask, its_port, command, requests, pipeline))
+            partial(measure_cost, its_processes, partial(ask, its_port, command, requests, pipeline))
             for its_port, its_processes in ((port, processes), (peer.port, [peer.process]))
         ]
         turns = list(in_turns(load.rounds, load.limit_s / 4, *sides))

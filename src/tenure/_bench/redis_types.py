@@ -71,8 +71,8 @@ def prepare(port: int) -> str:
     return digest.decode()
 
 
-def rate(port: int, words: Sequence[str], requests: int) -> float:
-    return redis.ask(port, words, requests, 1).rate
+def rate(port: int, arguments: Sequence[str], requests: int) -> float:
+    return redis.ask(port, arguments, requests, 1).rate
 
 
 def compare_reads(port: int, peer: redis.Server) -> Iterator[Finding]:
@@ -80,8 +80,8 @@ def compare_reads(port: int, peer: redis.Server) -> Iterator[Finding]:
     digest = prepare(port)
     prepare(peer.port)
     commands = READ | {"a script with two reads": ["evalsha", digest, "2", "string", "hash"]}
-    for name, words in commands.items():
-        sides = [partial(rate, server_port, words, READS) for server_port in (port, peer.port)]
+    for name, arguments in commands.items():
+        sides = [partial(rate, server_port, arguments, READS) for server_port in (port, peer.port)]
         yield found_in_turns(
             f"{name}, {redis.CLIENTS} clients",
             "requests/s",
@@ -94,8 +94,8 @@ def compare_reads(port: int, peer: redis.Server) -> Iterator[Finding]:
 
 def compare_writes(port: int) -> Iterator[Finding]:
     """Compare each write command with SET."""
-    for name, words in WRITTEN.items():
-        sides = [partial(rate, port, command, WRITES) for command in (words, ["set", "k:__rand_int__", VALUE])]
+    for name, arguments in WRITTEN.items():
+        sides = [partial(rate, port, command, WRITES) for command in (arguments, ["set", "k:__rand_int__", VALUE])]
         yield found_in_turns(
             f"{name}, {redis.CLIENTS} clients",
             "requests/s",
@@ -111,7 +111,7 @@ def hot_queue(port: int) -> Finding:
     half = redis.CLIENTS // 2
     sets = rate(port, ["set", "k:__rand_int__", VALUE], WRITES)
     poppers = subprocess.Popen(
-        redis.line_of(port, ["brpop", "queue", "0"], WRITES, 1, half),
+        redis.benchmark_command(port, ["brpop", "queue", "0"], WRITES, 1, half),
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
     )
@@ -133,7 +133,7 @@ def hot_queue(port: int) -> Finding:
     )
 
 
-def bytes_of(port: int, field: str) -> int:
+def memory_field(port: int, field: str) -> int:
     client = redis.program("cli")
     assert client is not None, "it comes with the other programs"
     done = subprocess.run([client, "-p", str(port), "info", "memory"], capture_output=True, text=True, check=True)
@@ -142,12 +142,12 @@ def bytes_of(port: int, field: str) -> int:
 
 def element_bytes(port: int, field: str, kind: str) -> float:
     client = connected(port)
-    before = bytes_of(port, field)
+    before = memory_field(port, field)
     for first in range(0, ELEMENTS, AT_ONCE):
-        words = (word for i in range(first, first + AT_ONCE) for word in COLLECTIONS[kind](i))
-        client.ask([ADDS[kind], b"large " + kind.encode(), *words], ANSWER_S)
+        arguments = (word for i in range(first, first + AT_ONCE) for word in COLLECTIONS[kind](i))
+        client.ask([ADDS[kind], b"large " + kind.encode(), *arguments], ANSWER_S)
     client.close()
-    return (bytes_of(port, field) - before) / ELEMENTS
+    return (memory_field(port, field) - before) / ELEMENTS
 
 
 def compare_memory(port: int, peer: redis.Server) -> Iterator[Finding]:
@@ -162,8 +162,8 @@ def compare_memory(port: int, peer: redis.Server) -> Iterator[Finding]:
         )
 
 
-def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
-    """Run the comparison, in a minute or two. Calls `tell` with each step and the fraction completed.
+def run(directory: Path | None, progress: Callable[[str, float], None]) -> Report:
+    """Run the comparison, in a minute or two. Calls `progress` with each step and the fraction completed.
 
     Raises:
         RuntimeError: there is no server to compare with, or it did not start.
@@ -173,18 +173,18 @@ def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
         raise RuntimeError(skip_reason)
     report = Report()
     with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as folder:
-        tell("starting three members", 0.0)
+        progress("starting three members", 0.0)
         live = LiveCluster(Path(folder), PAYLOAD_BYTES)
         try:
             port: int = live.on_leader("redis_port")
             with redis.stand_alone(Path(folder)) as peer:
-                tell("reads and scripts", 0.1)
+                progress("reads and scripts", 0.1)
                 report.findings.extend(compare_reads(port, peer))
-                tell("writes", 0.4)
+                progress("writes", 0.4)
                 report.findings.extend(compare_writes(port))
-                tell("a queue", 0.8)
+                progress("a queue", 0.8)
                 report.findings.append(hot_queue(port))
-                tell("memory", 0.9)
+                progress("memory", 0.9)
                 report.findings.extend(compare_memory(port, peer))
         finally:
             live.close()

@@ -233,7 +233,7 @@ def measure_services(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
     write = summarize(timings["write"])
     for name, kind, goal in (
         ("transaction over one key", "transaction", None),
-        ("a change until its watcher has it", "told", ratio_at_most(1.2)),
+        ("a change until its watcher has it", "watched", ratio_at_most(1.2)),
     ):
         samples = summarize(timings[kind])
         yield Finding(
@@ -397,18 +397,18 @@ def run(
         progress: called with the name of the current step and the fraction completed.
         busy_poll_s: the members' setting of that name.
     """
-    tell = progress or (lambda what, done: None)
+    announce = progress or (lambda what, done: None)
     began = time.monotonic()
     report = Report()
-    tell("fence", 0.0)
+    announce("fence", 0.0)
     report.findings.extend(measure_fences(effort))
     with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as folder:
-        tell("starting three members and the skeleton", 0.06)
+        announce("starting three members and the skeleton", 0.06)
         live = LiveCluster(Path(folder), PAYLOAD_BYTES, busy_poll_s=busy_poll_s)
         try:
-            tell("idle members", 0.12)
+            announce("idle members", 0.12)
             idle = measure_idle(live, effort)
-            tell("lease reads", 0.28)
+            announce("lease reads", 0.28)
             report.findings.insert(0, measure_headline(live, effort))
             measure_lease(live, effort, report)
             measure_lmdb(live, Path(folder) / "lmdb", effort, report)
@@ -417,7 +417,7 @@ def run(
             bare = BareCluster(Path(folder), PAYLOAD_BYTES)
             try:
                 done = iter(0.32 + 0.38 * (turn + 1) / effort.rounds for turn in range(effort.rounds))
-                tell("quorum rounds and durable writes", 0.32)
+                announce("quorum rounds and durable writes", 0.32)
                 compared = measure_rounds(
                     live,
                     bare,
@@ -425,17 +425,17 @@ def run(
                     reads=effort.reads,
                     writes=effort.writes,
                     limit_s=effort.rounds_limit_s,
-                    step=lambda: tell("quorum rounds and durable writes", next(done)),
+                    step=lambda: announce("quorum rounds and durable writes", next(done)),
                 )
                 report.findings.extend(compared.findings)
                 report.shapes.extend(compared.shapes)
             finally:
                 bare.close()
-            tell("saturated writes", 0.7)
+            announce("saturated writes", 0.7)
             report.findings.extend(measure_saturation(live, effort))
-            tell("transactions, watching, listing", 0.74)
+            announce("transactions, watching, listing", 0.74)
             report.findings.extend(measure_services(live, effort))
-            tell("members that share a secret", 0.75)
+            announce("members that share a secret", 0.75)
             report.findings.extend(
                 encryption.compare(
                     live,
@@ -447,15 +447,15 @@ def run(
                     seconds=effort.encryption_s,
                 )
             )
-            tell("Redis", 0.8)
+            announce("Redis", 0.8)
             measure_redis(live, Path(folder), effort, report, began)
-            tell("etcd", 0.88)
+            announce("etcd", 0.88)
             measure_etcd(live, Path(folder), effort, report, began)
         finally:
             live.close()
-    tell("apply loop", 0.92)
+    announce("apply loop", 0.92)
     report.findings.extend(measure_apply(effort))
     report.findings.append(idle)
     report.seconds = time.monotonic() - began
-    tell("done", 1.0)
+    announce("done", 1.0)
     return report

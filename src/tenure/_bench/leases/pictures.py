@@ -64,7 +64,7 @@ def write_delays(comparison: Comparison, path: Path) -> None:
         rows = [row for row in comparison.rows if row.load == load]
         sides = [side for row in rows for side in (row.lease, row.read_index)]
         low = math.floor(math.log10(min(min(percentiles_of(row, 0.5)) for row in rows)))
-        band = next((one for one in BANDS if all(supports(side.calls, one) for side in sides)), 0.5)
+        band = next((fraction for fraction in BANDS if all(supports(side.calls, fraction) for side in sides)), 0.5)
         high = math.ceil(math.log10(max(max(percentiles_of(row, band)) for row in rows)))
         for axes, call in zip(line, calls, strict=True):
             draw_panel(axes, [row for row in rows if row.call == call], band)
