@@ -135,7 +135,7 @@ class Clients:
         done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
         report = H2LOAD_REPORT.search(done.stdout)
         if done.returncode or report is None:
-            raise RuntimeError(f"h2load against etcd: {done.stderr.strip() or done.stdout.strip()}")
+            raise RuntimeError(f"h2load failed against etcd: {done.stderr.strip() or done.stdout.strip()}")
         latencies_us = sorted(int(row.split()[2]) for row in log.read_text().splitlines())
         return Answers(float(report[1]), percentile(latencies_us, 0.99) / 1e3, int(report[2]))
 
@@ -147,6 +147,6 @@ class Clients:
         done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
         report = WRK_REPORT.search(done.stdout)
         if done.returncode or report is None or "Non-2xx" in done.stdout or "Socket errors" in done.stdout:
-            raise RuntimeError(f"wrk against etcd: {done.stderr.strip() or done.stdout.strip()}")
+            raise RuntimeError(f"wrk failed against etcd: {done.stderr.strip() or done.stdout.strip()}")
         p99, unit, count, rate = report.groups()
         return Answers(float(rate), float(p99) * {"us": 1e-3, "ms": 1.0, "s": 1e3}[unit], int(count))

@@ -39,7 +39,7 @@ def installed_version() -> str:
     done = subprocess.run(["etcd", "--version"], capture_output=True, text=True, timeout=START_LIMIT_S, check=False)
     match = re.search(r"etcd Version: (\d+\.\d+\S*)", done.stdout)
     if match is None:
-        raise RuntimeError(f"`etcd --version` names no version: {done.stderr.strip() or done.stdout.strip()}")
+        raise RuntimeError(f"`etcd --version` did not print a version: {done.stderr.strip() or done.stdout.strip()}")
     return match[1]
 
 
@@ -103,9 +103,9 @@ def await_leader(ports: list[int], logs: dict[subprocess.Popen[bytes], Path]) ->
         for process, log in logs.items():
             if process.poll() is not None:
                 log_tail = log.read_text(errors="replace").strip()[-300:]
-                raise RuntimeError(f"a member of etcd ended with status {process.returncode}: {log_tail}")
+                raise RuntimeError(f"an etcd member exited with status {process.returncode}: {log_tail}")
         if time.monotonic() > deadline:
-            raise RuntimeError(f"no member of etcd leads after {START_LIMIT_S:g} s")
+            raise RuntimeError(f"etcd did not elect a leader within {START_LIMIT_S:g} s")
         time.sleep(0.05)
     return leader
 

@@ -92,14 +92,14 @@ class Remote:
         try:
             self._connection.send((method, arguments))
         except OSError as error:
-            raise RemoteFailure(f"{self.name}: the process is gone: {error}") from None
+            raise RemoteFailure(f"{self.name}: the process has exited: {error}") from None
 
     def result(self, limit_s: float = CALL_LIMIT_S) -> Any:
         """Wait for the latest call, and return its result."""
         try:
             outcome = self._connection.recv() if self._connection.poll(limit_s) else None
         except (EOFError, OSError) as error:
-            raise RemoteFailure(f"{self.name}: the process is gone: {error!r}") from None
+            raise RemoteFailure(f"{self.name}: the process has exited: {error!r}") from None
         self._is_answer_late = outcome is None
         if outcome is None:
             raise TimeoutError(f"{self.name}: no answer within {limit_s:g} s")

@@ -164,7 +164,7 @@ def ask(port: int, command: str | Sequence[str], requests: int, pipeline: int, c
     done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
     rows = list(csv.reader(done.stdout.splitlines()))
     if done.returncode != 0 or len(rows) < 2 or "error" in done.stderr.lower():
-        raise RuntimeError(f"{client} against port {port}: {done.stderr.strip() or done.stdout.strip()[:200]}")
+        raise RuntimeError(f"{client} failed against port {port}: {done.stderr.strip() or done.stdout.strip()[:200]}")
     columns = dict(zip(rows[0], rows[-1], strict=True))
     return Answers(float(columns["rps"]), float(columns["p99_latency_ms"]), requests)
 
@@ -178,7 +178,7 @@ def ask_among_writes(port: int, requests: int) -> float:
     try:
         time.sleep(WRITERS_BEGIN_S)
         if writers.poll() is not None:
-            raise RuntimeError(f"the writers at port {port} have given up")
+            raise RuntimeError(f"the writers at port {port} exited early")
         return ask(port, "get", requests, 1, half).p99_ms
     finally:
         writers.kill()

@@ -135,7 +135,7 @@ def hot_queue(port: int) -> Finding:
 
 def memory_field(port: int, field: str) -> int:
     client = redis.program("cli")
-    assert client is not None, "it comes with the other programs"
+    assert client is not None, "redis-cli is not installed"
     done = subprocess.run([client, "-p", str(port), "info", "memory"], capture_output=True, text=True, check=True)
     return int(next(line for line in done.stdout.splitlines() if line.startswith(f"{field}:")).partition(":")[2])
 

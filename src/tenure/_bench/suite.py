@@ -317,7 +317,7 @@ class Applier:
         used_ns = time.thread_time_ns() - began_ns
         grown = resident_bytes() - before
         if machine.count() != entries:
-            raise RuntimeError(f"{machine.count()} keys after {entries} entries")
+            raise RuntimeError(f"expected {entries} keys after applying the entries, but found {machine.count()}")
         return entries / spent_ns * 1e9, entries / used_ns * 1e9, grown / entries - self.KEY_BYTES - PAYLOAD_BYTES
 
     def fill_map(self, entries: int, seed: int) -> float:

@@ -58,7 +58,7 @@ class Summary:
 def percentile(ordered: Sequence[float], fraction: float) -> float:
     """Return the nearest-rank percentile of sorted values."""
     if not ordered:
-        raise ValueError("no timings")
+        raise ValueError("cannot compute a percentile: there are no timings")
     rank = -(-len(ordered) * fraction // 1)  # rounded up
     return ordered[min(len(ordered), max(1, int(rank))) - 1]
 

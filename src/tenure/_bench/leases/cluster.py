@@ -54,7 +54,7 @@ def wait_until(condition: Callable[[], object], what: str) -> None:
     deadline = time.monotonic() + WAIT_LIMIT_S
     while not condition():
         if time.monotonic() > deadline:
-            raise TimeoutError(f"waited {WAIT_LIMIT_S:g} s for {what}")
+            raise TimeoutError(f"timed out after {WAIT_LIMIT_S:g} s waiting for {what}")
         time.sleep(0.02)
 
 
