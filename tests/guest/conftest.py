@@ -1,0 +1,18 @@
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from tests.guest.image import build_image, unmet_need
+from tests.guest.machine import save_boot
+
+
+@pytest.fixture(scope="session")
+def image(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The folder with the guest's kernel, initramfs and saved boot, and the log of its console."""
+    if reason := unmet_need():
+        pytest.skip(reason)
+    folder = tmp_path_factory.mktemp("guest")
+    build_image(folder)
+    save_boot(folder)
+    return folder
