@@ -6,18 +6,17 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from tenure._bench.picture import SMOOTHING, STEPS_A_DECADE
+from tenure._bench.picture import STEPS_A_DECADE
 
 RESAMPLES = 10_000
 CONFIDENCE = 0.95
 
 
 def density(nanoseconds: Sequence[int], low: int, high: int) -> list[tuple[float, float]]:
-    """(log10 of latency, height): a smoothed histogram from 10**low to 10**high nanoseconds, with its peak at 1."""
+    """Return a histogram's outline as (log10 of latency, height) points, with its peak at 1."""
     powers = np.log10(np.maximum(nanoseconds, 1)).clip(low, high)
     counts, edges = np.histogram(powers, bins=(high - low) * STEPS_A_DECADE, range=(low, high))
-    heights = np.convolve(counts, SMOOTHING, mode="same")
-    return list(zip(((edges[:-1] + edges[1:]) / 2).tolist(), (heights / heights.max()).tolist(), strict=True))
+    return list(zip(edges.repeat(2)[1:-1].tolist(), (counts / counts.max()).repeat(2).tolist(), strict=True))
 
 
 def ratio_with_interval(rounds: Sequence[tuple[float, float]]) -> tuple[float, float, float]:

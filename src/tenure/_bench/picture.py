@@ -32,7 +32,6 @@ __all__ = [
     "LEASE",
     "MUTED",
     "READ_INDEX",
-    "SMOOTHING",
     "STEPS_A_DECADE",
     "WRITE",
     "MissingMatplotlib",
@@ -51,8 +50,7 @@ OTHER_COLOURS = ("#a21caf", "#0369a1", "#4d7c0f")
 BARE_COLOUR = "#94a3b8"
 INK, MUTED, GRID = "#0f172a", "#64748b", "#e2e8f0"
 MARKS = (("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999))
-STEPS_A_DECADE = 40
-SMOOTHING = [math.exp(-0.5 * (offset / 1.3) ** 2) for offset in range(-4, 5)]  # the weights of neighbouring bins
+STEPS_A_DECADE = 100  # narrow bins, because most lease reads are within a few percent of each other
 DENSITIES = (
     "Further left is faster, ten times with each grid line. A curve is high where most calls lie; p50 is the median.\n"
     "A lease read uses memory alone, ReadIndex asks a majority, and a durable write waits for its disks.\n"
@@ -76,24 +74,23 @@ def spoken(nanoseconds: float) -> str:
 
 def decades(shapes: Sequence[Shape]) -> tuple[int, int]:
     """Return the exponents of the powers of ten that enclose all timings."""
-    least = min(min(shape.nanoseconds) for shape in shapes) / 1.25  # so that the axis does not cut a curve off
+    least = min(min(shape.nanoseconds) for shape in shapes) / 1.25  # leaves a margin on the left
     most = max(max([*shape.nanoseconds, *shape.bare]) for shape in shapes)
     return math.floor(math.log10(max(1, least))), math.ceil(math.log10(max(10, most)))
 
 
 def density(nanoseconds: Iterable[int], low: int, high: int) -> list[tuple[float, float]]:
-    """(log10 of latency, height): a smoothed histogram over the logarithm, its peak at 1."""
+    """Return a histogram's outline as (log10 of latency, height) points, with its peak at 1.
+
+    It is not smoothed, because that would spread a narrow distribution far beyond its own p99.
+    """
     bins = (high - low) * STEPS_A_DECADE
     counts = [0.0] * bins
     for value in nanoseconds:
         at = int((math.log10(max(1, value)) - low) * STEPS_A_DECADE)
         counts[min(bins - 1, max(0, at))] += 1
-    smooth = [
-        sum(counts[i + k - 4] * weight for k, weight in enumerate(SMOOTHING) if 0 <= i + k - 4 < bins)
-        for i in range(bins)
-    ]
-    peak = max(smooth) or 1.0
-    return [(low + (i + 0.5) / STEPS_A_DECADE, height / peak) for i, height in enumerate(smooth)]
+    peak = max(counts) or 1.0
+    return [(low + edge / STEPS_A_DECADE, count / peak) for i, count in enumerate(counts) for edge in (i, i + 1)]
 
 
 def tail(nanoseconds: Iterable[int]) -> list[tuple[float, float]]:
@@ -179,11 +176,11 @@ def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, capt
         points = density_of(shape.nanoseconds, low, high)
         x = [10**at for at, _ in points]
         top = [row + 0.66 * height for _, height in points]
-        axes.fill_between(x, row, top, color=colour, alpha=0.22, linewidth=0)
-        axes.plot(x, top, color=colour, linewidth=1.6)
+        axes.fill_between(x, row, top, color=colour, alpha=0.35, linewidth=0)
+        axes.plot(x, top, color=colour, linewidth=0.8)
         if shape.bare:
             bare = [row + 0.66 * height for _, height in density_of(shape.bare, low, high)]
-            axes.plot(x, bare, color=BARE_COLOUR, linewidth=1.2, linestyle=(0, (4, 2)))
+            axes.plot(x, bare, color=BARE_COLOUR, linewidth=0.8)
             rising = next(i for i, height in enumerate(bare) if height - row >= 0.3)
             axes.annotate(
                 "skeleton", (x[rising], bare[rising]), xytext=(-5, 0), textcoords="offset points", ha="right",
@@ -399,8 +396,7 @@ function pointer(svg, cross, area, tell) {
       const name = add(svg, "text", {class: "name", x: L - 10, y: Y(s.row, .1), "text-anchor": "end"}, s.name);
       name.style.fill = s.colour;
     }
-    add(svg, "path", {d: "M" + line, fill: "none", stroke: s.colour, "stroke-width": s.bare ? 1.3 : 2,
-      "stroke-dasharray": s.bare ? "5 3" : "none"});
+    add(svg, "path", {d: "M" + line, fill: "none", stroke: s.colour, "stroke-width": 1});
   }
   for (const s of own) {
     const at = s.marks.map(([_, ns]) => X(Math.log10(ns))), crowded = at[2] - at[1] < 100, y = Y(s.row, 0);

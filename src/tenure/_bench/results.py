@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from tenure._bench.timing import Summary
 
 __all__ = [
+    "GET_HEADLINE",
     "HEADLINE",
     "Finding",
     "Goal",
@@ -26,6 +27,7 @@ __all__ = [
 ]
 
 HEADLINE = "lease_read() against ReadIndex"  # the name of the first finding
+GET_HEADLINE = "kv.get() against ReadIndex"  # the second finding, which leads the README's table
 UNIT_NS = {"ns": 1.0, "us": 1e3, "ms": 1e6}
 TERMS = {
     "fence": "the check of the leader's lease that makes a read from memory safe",

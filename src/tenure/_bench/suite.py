@@ -21,7 +21,7 @@ from tenure._bench.etcd_clients import Clients
 from tenure._bench.etcd_cluster import three_members
 from tenure._bench.live import LiveCluster
 from tenure._bench.processes import Remote
-from tenure._bench.results import HEADLINE, Finding, Goal, Shape, found_in_turns, ratio_at_most
+from tenure._bench.results import GET_HEADLINE, HEADLINE, Finding, Goal, Shape, found_in_turns, ratio_at_most
 from tenure._bench.rounds import measure_rounds
 from tenure._bench.timing import call_ns, in_turns, summarize
 from tenure._core import clock
@@ -144,10 +144,11 @@ def measure_fences(effort: Effort) -> Iterator[Finding]:
 # ------------------------------------------------------------------------------------------------------- live cluster
 
 
-def measure_headline(live: LiveCluster, effort: Effort) -> Finding:
-    """What a lease saves: a lease read against ReadIndex, on the same leader."""
-    turns = live.on_leader("lease_against_read_index", effort.fence_rounds, 1.5)
-    return found_in_turns(HEADLINE, "ns", turns, "ReadIndex", note="the kernel chooses the cores")
+def measure_headlines(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
+    """Compare a lease with ReadIndex on the same leader: first the check alone, and then a complete `get`."""
+    for name, method in ((HEADLINE, "lease_against_read_index"), (GET_HEADLINE, "get_against_read_index")):
+        turns = live.on_leader(method, effort.fence_rounds, 1.5)
+        yield found_in_turns(name, "ns", turns, "ReadIndex", note="the kernel chooses the cores")
 
 
 def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
@@ -409,7 +410,7 @@ def run(
             announce("idle members", 0.12)
             idle = measure_idle(live, effort)
             announce("lease reads", 0.28)
-            report.findings.insert(0, measure_headline(live, effort))
+            report.findings[:0] = measure_headlines(live, effort)
             measure_lease(live, effort, report)
             measure_lmdb(live, Path(folder) / "lmdb", effort, report)
             report.findings.extend(measure_follower(live, effort))

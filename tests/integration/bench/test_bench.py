@@ -118,7 +118,7 @@ def test_what_is_measured(findings):
         "idle, three members",
         "transaction over one key", "a change until its watcher has it", "listing, each key", "kv.get(), live leader",
         "read through the C interface", "kv.get(), follower, p50", "kv.get(max_age=0.5), follower",
-        "kv.get(), follower with a grant", "kv.get(), beside LMDB",
+        "kv.get(), follower with a grant", "kv.get(), beside LMDB", "kv.get() against ReadIndex",
     ):  # fmt: skip
         assert part in names
 

@@ -154,6 +154,13 @@ def test_numpy_draws_the_same_distribution_as_plain_python():
         assert ours == pytest.approx(plain)
 
 
+def test_a_narrow_distribution_is_not_drawn_beyond_its_slowest_call():
+    from tenure._bench import picture
+
+    drawn = [10**power for power, height in picture.density(range(170, 184), 2, 5) if height]
+    assert (min(drawn), max(drawn)) == pytest.approx((170, 183), rel=0.025)
+
+
 def test_the_interval_of_a_ratio_narrows_with_the_rounds_and_ignores_a_stall():
     interval = runpy.run_path(FOLDER / "distributions.py")["ratio_with_interval"]
     rounds = [(2.0, 2.0 * ratio) for ratio in range(90, 111)]

@@ -17,7 +17,7 @@ from statistics import median
 from typing import TYPE_CHECKING, Any
 
 from tenure._bench.picture import spoken
-from tenure._bench.results import HEADLINE, number, ratio_text, times
+from tenure._bench.results import GET_HEADLINE, HEADLINE, number, ratio_text, times
 
 from .documents import ROOT
 
@@ -50,11 +50,12 @@ REFERENCES = {
 SAME = "about the same"
 PEERS_PART = re.compile(r"(?<=<!-- made by `make peers` -->\n).*?(?=<!-- until here -->)", re.DOTALL)
 PEER_NAMES = {"Redis": "a Redis that syncs every write"}
-PEER_HEADLINES = (  # the rows and the peers that the README shows
-    ("Redis `SET` by 50 clients", PEER_NAMES["Redis"]),
-    ("durable writes by one thread", "cowsql's raft"),
-    ("durable writes by 64 tasks", "hashicorp/raft"),
-    ("ReadIndex by 64 tasks", "cowsql's raft"),
+RAFT_LIBRARIES = ("hashicorp/raft", "cowsql's raft")
+PEER_HEADLINES = (  # the README shows each of these rows with the fastest of its peers
+    ("Redis `SET` by 50 clients", (PEER_NAMES["Redis"],)),
+    ("durable writes by one thread", RAFT_LIBRARIES),
+    ("durable writes by 64 tasks", RAFT_LIBRARIES),
+    ("ReadIndex by 64 tasks", ("hashicorp/raft",)),  # cowsql's raft has no ReadIndex
 )
 
 
@@ -87,8 +88,8 @@ def headline_rows() -> Iterator[tuple[str, ...]]:
         return compared(meaning, ours, theirs, is_tie=SAME in ratio)
 
     script, by_read_index, *_ = found["Lua script, 1 ms"]
-    yield with_reference("a lease read, which is the check alone", HEADLINE)
-    yield alone("`get` on the leader: that check and the lookup", "kv.get(), live leader")
+    yield with_reference("`get` on the leader, under a lease", GET_HEADLINE)
+    yield alone("a lease read, which is the check without the lookup", HEADLINE)
     yield alone("`get` on a follower, which by default asks the leader", "kv.get(), follower, p50")
     yield with_reference('`get` on a follower with `Config(reads="everywhere")`', "kv.get(), follower with a grant")
     yield compared(
@@ -98,8 +99,9 @@ def headline_rows() -> Iterator[tuple[str, ...]]:
     )
     yield with_reference("Redis `GET` by 50 clients", "Redis GET, 50 clients")
     peer_rows = cells_of(PEERS_PART.search(page)[0])
-    for name, peer in PEER_HEADLINES:
-        yield from (tuple(row) for row in peer_rows if row[0] == name and row[2].endswith(f"({peer})"))
+    for name, peers in PEER_HEADLINES:
+        candidates = [row for row in peer_rows if row[0] == name and parsed(row[2])[2] in peers]
+        yield tuple(max(candidates, key=lambda row: parsed(row[2])[0]))
     yield with_reference("the latency of a durable write", "durable write p50")
     yield alone("failover: from killing the leader to the next write", FAILOVERS["kill", "write_ms"])
 
@@ -217,8 +219,7 @@ def with_rows(text: str, rows: Rows) -> tuple[str, list[str]]:
         if not old.keys() & rows.keys():
             return table[0]
         kept.extend(name for name in old if name not in rows)
-        first = {HEADLINE: rows[HEADLINE]} if "lease_read(), live leader" in old else {}
-        new = first | {name: rows.get(name, cells) for name, cells in old.items()}
+        new = {name: rows.get(name, cells) for name, cells in old.items()}
         return head + rule + "".join(f"| {' | '.join([name, *cells])} |\n" for name, cells in new.items())
 
     return re.sub(r"(?:^\|.*\n)+", renew, text, flags=re.MULTILINE), kept

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 from benchmarks.peers import comparisons
 
-from tenure._bench.results import HEADLINE, found_in_turns
+from tenure._bench.results import GET_HEADLINE, HEADLINE, found_in_turns
 
 from . import figures
 from .documents import ROOT
@@ -98,13 +98,14 @@ def copied_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return shutil.copy(ROOT / figures.BENCHMARKS, tmp_path / figures.BENCHMARKS)
 
 
-def write_peers(folder: Path, ours: list[float]) -> None:
-    """Publish invented results for the real loads. Every peer reaches 100 in every round."""
+def write_peers(folder: Path, ours: list[float], faster_peer: str = "") -> None:
+    """Publish invented results for the real loads. Every peer reaches 100 in every round, or 200 if faster."""
     rows = [
         {
             "name": name,
             "unit": "calls/s",
-            "rounds": {system: [100] * len(ours) for system in systems} | {"tenure": ours},
+            "rounds": {system: [200 if system == faster_peer else 100] * len(ours) for system in systems}
+            | {"tenure": ours},
         }
         for load in (*comparisons.WRITES, *comparisons.READS, comparisons.REDIS_SET)
         for name, systems in load.rows.items()
@@ -137,6 +138,21 @@ def test_the_readme_names_a_winner_only_if_the_rounds_agree(copied_page, tmp_pat
     assert results["Redis `GET` by 50 clients"] == result
     assert [results[name] for name, _ in figures.PEER_HEADLINES] == [result] * 4
     assert is_quotient(*figures.rows_of(text)["Redis GET, 50 clients"])
+
+
+@pytest.mark.usefixtures("copied_page")
+@pytest.mark.parametrize("library", figures.RAFT_LIBRARIES)
+def test_the_readme_names_the_faster_library_except_for_read_index(tmp_path, library) -> None:
+    write_peers(tmp_path, [150], faster_peer=library)
+    peers = {row[0]: row[2] for row in figures.headline_rows()}
+    assert peers["durable writes by one thread"] == peers["durable writes by 64 tasks"] == f"200 calls/s ({library})"
+    assert peers["ReadIndex by 64 tasks"].endswith("(hashicorp/raft)")
+
+
+def test_the_readme_begins_with_both_sides_of_one_measurement_of_get(copied_page) -> None:
+    results = figures.of_bench([found_in_turns(GET_HEADLINE, "ns", [(200, 50_000)], "ReadIndex").as_dict()])
+    copied_page.write_text(figures.with_rows(copied_page.read_text("utf-8"), results)[0], "utf-8")
+    assert next(figures.headline_rows())[1:] == ("200 ns", "50 µs (ReadIndex)", "250 times faster")
 
 
 def test_the_results_of_the_peers_replace_only_their_part_of_the_page(copied_page, tmp_path) -> None:
