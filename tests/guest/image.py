@@ -45,7 +45,11 @@ reboot -f
 
 def unmet_need() -> str:
     """Return the reason why this machine cannot run a guest, or an empty string if it can."""
-    if platform.machine() != "x86_64" or platform.freedesktop_os_release()["ID"] != "debian":
+    try:
+        is_debian = platform.freedesktop_os_release()["ID"] == "debian"
+    except OSError:
+        is_debian = False
+    if not is_debian or platform.machine() != "x86_64":
         return "the guest can only be built on Debian for x86-64"
     missing = [package for program, package in PROGRAMS.items() if not shutil.which(program)]
     return f"the guest needs more programs: apt install {' '.join(missing)}" if missing else ""
