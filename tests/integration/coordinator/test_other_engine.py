@@ -65,6 +65,14 @@ def test_a_hundred_reads_take_one_round_on_the_leader_and_a_hundred_on_a_followe
             assert engine.rounds == rounds, name
 
 
+def test_len_takes_one_round_unless_a_read_has_taken_it(cluster):
+    cluster.stores[1]["key"] = b"1"
+    for first_read in (lambda coordinator: len(coordinator.kv), READS["kv.get"], READS["kv.aio.get"]):
+        coordinator = Coordinator(engine := OtherEngine(cluster.engines[2]), close_engine=False)
+        assert first_read(coordinator)
+        assert (len(coordinator.kv), engine.rounds) == (1, 1)
+
+
 def test_a_write_to_the_store_starts_the_lease(cluster):
     for write in (lambda kv: kv.set("key", b"1"), lambda kv: asyncio.run(kv.aio.set("key", b"1"))):
         coordinator = Coordinator(engine := OtherEngine(cluster.engines[1]), close_engine=False)

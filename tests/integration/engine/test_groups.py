@@ -199,6 +199,6 @@ def test_one_survivor_goes_on_with_every_group(tmp_path: Path) -> None:
     ) as engine:
         wait_until(lambda: all(group.leader == 2 for group in engine.groups))
         after = ShardedCoordinator.over(engine)
-        wait_until(lambda: len(after.kv) == 50)  # it asks for no fence: a new leader still applies what it has
+        assert len(after.kv) == 50
         after.kv["k1"] = b"2"
         assert all(group.configuration().voters == (2,) for group in engine.groups)
