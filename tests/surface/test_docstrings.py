@@ -142,6 +142,13 @@ def test_help_on_an_open_store_names_the_errors():
         assert "OutcomeUnknown:" in inspect.getdoc(store.cached(ttl=1, name="one")(lambda: 1).invalidate)
 
 
+def test_help_on_the_awaited_run_says_when_a_coroutine_function_is_refused():
+    with tenure.open("memory://") as store:
+        errors = inspect.getdoc(store.aio.run).partition("Raises:")[2]
+    assert "tenure.connect" in errors
+    assert "aio.run" not in errors
+
+
 def test_help_on_the_engine_of_a_shared_store_explains_its_calls():
     engine = load("tenure._shared.store:SharedEngine")(None)
     text = pydoc.render_doc(engine.add_voter, renderer=pydoc.plaintext)

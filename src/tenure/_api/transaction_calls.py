@@ -48,7 +48,8 @@ class TransactionCalls:
             timeout: seconds for all attempts; None: any number of attempts, with the store's default for each step.
 
         Raises:
-            InvalidArgument: `function` is a coroutine function, which needs `store.aio.run`. Nothing was written.
+            InvalidArgument: `function` is a coroutine function, and the call is blocking or uses `tenure.connect`.
+                Nothing was written.
             Timeout: no attempt was committed in time, because of conflicts or an outage. Nothing was written.
             OutcomeUnknown: no answer to the commit came, so the transaction may or may not take effect.
             TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
