@@ -18,7 +18,7 @@ from tests.harness.waiting import HANG_S
 
 from tenure._host.attached.local_front import FENCE, GIVE_UP
 from tenure._shared import channels
-from tenure._shared.channels import GRACE_S, LOST, REPLY, REQUEST, AsyncChannel
+from tenure._shared.channels import GRACE_S, LOST, READ_BYTES, REPLY, REQUEST, AsyncChannel, Channel
 
 
 class Holder:
@@ -43,6 +43,11 @@ class Holder:
         task = self.loop.create_task(self.channel.ask(FENCE, b"", deadline, is_closed))
         assert self.next_request()[0] == FENCE
         return task
+
+    def search_at(self, now_s):
+        """Run the timer's callback and nothing else, as in the middle of a long pass of the loop."""
+        self.now_s = now_s
+        self.channel._check(self.channel._next_search)
 
     def answer(self, tag, task):
         self.socket.send(REPLY.pack(0, 0, tag, 7, 1))
@@ -82,6 +87,51 @@ def test_a_call_of_a_closed_store_is_given_up_and_takes_a_reply_within_its_grace
     assert holder.next_request() == (GIVE_UP, 2)
     holder.answer(2, closed)
     holder.answer(1, other)
+
+
+def test_a_busy_loop_gives_calls_up_before_its_next_pass(holder):
+    late, other = holder.take_call(1.0), holder.take_call(math.inf)
+    holder.search_at(1.0)
+    assert holder.socket.recv(REQUEST.size) == REQUEST.pack(0, GIVE_UP, 1)
+    holder.answer(1, late)
+    holder.answer(2, other)
+
+
+@pytest.mark.parametrize("bytes_ahead", [0, 2 * READ_BYTES])
+def test_a_busy_loop_reads_all_replies_before_it_ends_a_grace_period(holder, bytes_ahead):
+    late, other = holder.take_call(1.0), holder.take_call(math.inf)
+    holder.search_at(1.0)
+    holder.socket.sendall(REPLY.pack(bytes_ahead, 0, 2, 7, 1) + bytes(bytes_ahead) + REPLY.pack(0, 0, 1, 7, 1))
+    holder.search_at(2.0)
+    assert holder.run(late) == (0, 7, 1, b"")
+    assert holder.run(other) == (0, 7, 1, bytes(bytes_ahead))
+
+
+def test_a_slow_search_does_not_use_up_the_grace_period(holder):
+    def stall():
+        holder.now_s = 2.0 if holder.now_s else 0.0
+        return False
+
+    late, other = holder.take_call(1.0), holder.take_call(math.inf, is_closed=stall)
+    holder.search_at(1.0)
+    holder.search_at(2.0)
+    holder.answer(1, late)
+    holder.answer(2, other)
+
+
+def test_a_thread_that_stalls_for_its_grace_period_still_takes_the_reply(monkeypatch):
+    def now_s():
+        with contextlib.suppress(BlockingIOError):
+            received.append(far.recv(REQUEST.size, socket.MSG_DONTWAIT))
+            if received[-1] == REQUEST.pack(0, GIVE_UP, 1):
+                far.send(REPLY.pack(0, 0, 1, 7, 1))
+        return len(received)  # a second passes after each request
+
+    received = []
+    monkeypatch.setattr(channels, "now_s", now_s)
+    near, far = socket.socketpair()
+    with near, far:
+        assert Channel(near).ask(FENCE, b"", 0.01, lambda: False) == (0, 7, 1, b"")
 
 
 def test_timers_do_not_multiply_when_each_search_is_slow(holder):
