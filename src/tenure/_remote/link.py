@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from tenure._api.codec import ReplyError
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
+from tenure._process.loops import keep_open_in_children
 from tenure._process.signals import is_from_signal_handler
 from tenure._remote.member import QUIET_S, SILENT, STEP_S, NotSentError
 from tenure._remote.protocol import NO_MEMBER_THERE, Push, Replies, greeting
@@ -73,6 +74,7 @@ class Link:
 
     def __init__(self, member: Member, targets: list[Target], mode: Mode, *, doubts: bool = True) -> None:
         self.loop = asyncio.get_running_loop()
+        keep_open_in_children(self.loop)
         self.is_closed = False
         self._member = member
         self._generation = member.generation

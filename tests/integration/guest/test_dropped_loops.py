@@ -4,14 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import gc
+import socket
+import subprocess
+import sys
+import sysconfig
 import weakref
 
 import pytest
 from tests.harness.timing import STABLE
+from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 from tests.integration.store.ways import WAYS, empty_memory
 
 import tenure
+from tenure._shared.channels import AsyncChannel
 from tenure.replicated import Replicated, command
 
 pytestmark = pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning")
@@ -114,3 +121,115 @@ def test_a_pending_call_survives_a_garbage_collection(store):
         return await asyncio.wait_for(finished, HANG_S)
 
     assert asyncio.run(main()) == 1
+
+
+class Session:
+    """Owns an event loop, and runs `request` on it twice: at once, and when the garbage collector finds the session."""
+
+    def __init__(self, request):
+        self.cycle, self.request, self.loop = self, request, asyncio.new_event_loop()
+        self.loop.run_until_complete(request())
+
+    def __del__(self):
+        self.loop.run_until_complete(self.request())
+        self.loop.close()
+
+
+@pytest.mark.skipif(bool(sysconfig.get_config_var("Py_GIL_DISABLED")), reason="the loop may be finalized first")
+@pytest.mark.parametrize("shared", [False, True], ids=["own", "shared"])
+def test_a_finalizer_can_write_on_the_loop_that_is_collected_with_it(tmp_path, shared):
+    async def request():
+        counts.append(await store.aio.increment("sessions"))
+
+    counts = []
+    with tenure.open(tmp_path, shared=shared, config=STABLE) as store:
+        gc.disable()  # an earlier collection could change the order of the finalizers
+        try:
+            for _ in range(3):
+                collect_garbage()
+                Session(request)
+            collect_garbage()
+        finally:
+            gc.enable()
+    assert counts == [1, 2, 3, 4, 5, 6]
+
+
+def test_a_collected_channel_leaves_no_closed_descriptor_in_its_loop():
+    """The loop would ignore the next socket that gets this number, even one of the application's."""
+
+    class SurvivingLoop(asyncio.SelectorEventLoop):
+        def __del__(self):
+            survivors.append(self)
+
+    async def connect():
+        AsyncChannel(near)
+        loop = asyncio.get_running_loop()
+        return loop._ssock, loop._csock
+
+    survivors = []
+    near, far = socket.socketpair()
+    number = near.fileno()
+    wakeup_reader, wakeup_writer = SurvivingLoop().run_until_complete(connect())
+    with far, wakeup_reader, wakeup_writer:
+        wait_until(lambda: collect_garbage() or survivors, "the loop is finalized")
+        assert near.fileno() == -1
+        assert not survivors[0].remove_reader(number)
+        survivors[0].close()
+
+
+FORKING_PROGRAM = """
+import asyncio, contextlib, dataclasses, gc, os, sys, weakref
+from concurrent.futures import ThreadPoolExecutor
+import tenure
+from tests.harness.timing import STABLE
+from tests.harness.waiting import collect_garbage, wait_until
+
+folder, kind, use = sys.argv[1:]
+store = member = tenure.open(folder, shared=kind == "shared", redis="127.0.0.1:0", config=STABLE)
+if kind == "connection":
+    store = tenure.connect(member.engine.redis_address, timeout=STABLE.call_timeout_s)
+flags = store.settings("flags/", dataclasses.make_dataclass("Flags", [("beta", bool, False)]))
+
+async def write():
+    await store.aio.increment("visits")
+
+async def watch():
+    async with store.aio.watch("visits") as changes:
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(anext(changes), 0.1)
+
+async def add_callback():
+    tenure.feed_of(flags).on_change(print)
+
+def serve():
+    asyncio.set_event_loop(loop := asyncio.new_event_loop())
+    loop.run_until_complete(globals()[use]())
+    return weakref.ref(loop)
+
+def can_be_woken(loop):
+    loop.call_soon_threadsafe(int)
+    return loop._ssock.fileno() in [key.fd for key, _ in loop._selector.select(0)]
+
+thread = ThreadPoolExecutor(1)
+find_loop = thread.submit(serve).result()
+for leave in (os._exit, sys.exit):
+    if (child := os.fork()) == 0:
+        gc.collect()
+        leave(0)
+    assert os.waitpid(child, 0)[1] == 0
+    assert can_be_woken(find_loop()), leave
+thread.shutdown()
+wait_until(lambda: collect_garbage() or find_loop() is None, "the parent frees the loop")
+store.close()
+member.close()
+"""
+
+
+@pytest.mark.parametrize(
+    ("kind", "use"),
+    [("own", "write"), ("shared", "write"), ("connection", "write"), ("own", "watch"), ("own", "add_callback")],
+)
+def test_a_forked_child_does_not_close_the_loop_of_another_thread(tmp_path, kind, use):
+    command = [sys.executable, "-c", FORKING_PROGRAM, tmp_path, kind, use]
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=3 * HANG_S, check=False)
+    assert result.returncode == 0, result.stderr

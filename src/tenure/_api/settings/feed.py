@@ -18,6 +18,7 @@ from tenure._api.settings.live import LiveSettings
 from tenure._api.settings.proxy import source_of
 from tenure._docstrings import complete_docstrings
 from tenure._process.forks import this_process
+from tenure._process.loops import keep_open_in_children
 from tenure.config import as_seconds
 from tenure.errors import InvalidArgument
 
@@ -91,7 +92,8 @@ class Feed:
             ) from None
         except ValueError:  # some compiled functions have no signature
             pass
-        loop = asyncio._get_running_loop()
+        if (loop := asyncio._get_running_loop()) is not None:
+            keep_open_in_children(loop)
         find_loop = None if loop is None else weakref.ref(loop)  # the program may drop its loop without closing it
         self._live.add_callback(partial(call_back, callback, find_loop, this_process().here))
         return callback

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
+from tenure._process.loops import keep_open_in_children
 from tenure._process.waiting import Notifier
 
 if TYPE_CHECKING:
@@ -47,6 +48,7 @@ class StateChanges:
         """Like `wait`, but may return before the condition is true."""
         self._is_used = True
         loop = asyncio.get_running_loop()
+        keep_open_in_children(loop)
         woken, waiting = loop.create_future(), self._tasks.setdefault(loop, set())
         waiting.add(woken)
         timer = loop.call_later(min(limit_s, LONGEST_SLEEP_S), wake, (woken,))

@@ -1,0 +1,56 @@
+"""Prevents a forked child from closing the event loops that its parent uses with a store.
+
+asyncio closes a loop when it is garbage collected, and that removes the loop's wake-up socket from its epoll instance.
+A child shares the epoll instance with its parent, so other threads could no longer wake the parent's loop. The child
+therefore keeps these loops alive, while the parent only holds weak references.
+
+Forks that skip Python's fork hooks are not covered. Thread-safe.
+"""
+
+from __future__ import annotations
+
+import atexit
+import os
+from threading import get_ident
+from typing import TYPE_CHECKING
+from weakref import WeakValueDictionary
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
+
+__all__ = ["keep_open_in_children"]
+
+used_loops: WeakValueDictionary[int, AbstractEventLoop] = WeakValueDictionary()
+held_loops: dict[int, list[AbstractEventLoop]] = {}  # by the thread that is forking
+inherited_loops: list[AbstractEventLoop] = []
+
+
+def keep_open_in_children(loop: AbstractEventLoop) -> None:
+    """Protect `loop` from the garbage collectors of forked children."""
+    if id(loop) not in used_loops:
+        used_loops[id(loop)] = loop
+
+
+def before_fork() -> None:
+    """The child's hook would be too late: Python frees the data of the other threads before it runs."""
+    held_loops[get_ident()] = [loop for reference in used_loops.valuerefs() if (loop := reference()) is not None]
+
+
+def after_fork_in_parent() -> None:
+    held_loops.pop(get_ident(), None)
+
+
+def after_fork_in_child() -> None:
+    while held_loops:
+        inherited_loops.extend(held_loops.popitem()[1])
+
+
+def disable_closing() -> None:
+    """An exiting interpreter finalizes even the loops that this module refers to."""
+    for loop in inherited_loops:
+        vars(loop)["close"] = lambda: None
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=before_fork, after_in_parent=after_fork_in_parent, after_in_child=after_fork_in_child)
+    atexit.register(disable_closing)
