@@ -130,7 +130,7 @@ def test_a_leader_whose_disk_alone_is_slow_hands_over(tmp_path: Path, book: Book
             cluster.leader_id(among=others)
             print(f"handed over after {time.monotonic() - began:.1f} s")
             wait_until(lambda: "this member's disk, which is slower" in cluster.log(leader).read_text(), "it says why")
-            assert "the disk does not answer" not in cluster.log(leader).read_text()
+            assert "the disk is not responding" not in cluster.log(leader).read_text()
             load.wait_for_writes(200)
             status = cluster.status(leader)
             assert status is not None

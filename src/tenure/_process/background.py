@@ -49,7 +49,7 @@ T = TypeVar("T")
 IDLE_S = 3.0  # a thread exits after this long without work
 STAND_IN_S = 0.01  # how long a helper waits for the background thread to go to sleep
 NO_DESCRIPTOR_S = 0.02  # the delay between attempts to create the event loop
-ON_ITS_OWN_THREAD = "a finaliser cannot wait for the store: the collector has run it on tenure's background thread"
+ON_ITS_OWN_THREAD = "a finaliser cannot wait for the store: the garbage collector ran it on tenure's background thread"
 
 start_new_thread = unpatched("_thread", "start_new_thread")
 sleep = unpatched("time", "sleep")
@@ -379,7 +379,9 @@ class Background:
                     raise
                 if not has_warned:
                     has_warned = True
-                    logger.warning("tenure's background thread waits for a free descriptor: raise `ulimit -n`")
+                    logger.warning(
+                        "tenure's background thread is waiting for a free file descriptor: raise `ulimit -n`"
+                    )
                 sleep(NO_DESCRIPTOR_S)
         return None
 
@@ -392,7 +394,7 @@ class Background:
             try:
                 function(*arguments)
             except Exception:
-                logger.exception("a step of tenure's background thread has failed")
+                logger.exception("a callback on tenure's background thread has failed")
         if not self._is_wanted():
             asyncio.get_running_loop().stop()
 
@@ -440,7 +442,7 @@ def settle(future: asyncio.Future[Any], how: Callable[[Any], None], outcome: obj
 
 def log_failure(task: asyncio.Task[Any]) -> None:
     if not task.cancelled() and (error := task.exception()) is not None:
-        logger.error("a task of tenure's background thread has failed", exc_info=error)
+        logger.error("a task on tenure's background thread has failed", exc_info=error)
 
 
 everyone: list[Background] = []  # keeps the parent's tasks from being finalised in a forked child

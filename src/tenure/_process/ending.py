@@ -147,7 +147,7 @@ def take(steps: list[Callable[[], object]]) -> None:
             endings.get().outlasts_sigterm = False
             raise
         except Exception:
-            logger.exception("a step of tenure's exit has failed")
+            logger.exception("one of tenure's exit hooks has failed")
 
 
 def finish() -> None:
@@ -182,8 +182,8 @@ def watch_sigterm() -> None:
         if not warned and replaces_uvicorns(handler):
             warned.append(True)
             logger.warning(
-                "the application has replaced uvicorn's handler of SIGTERM, so a stop may cut scheduled runs off and "
-                "leave locks taken: close the store at the end of the application's lifespan"
+                "the application has replaced uvicorn's SIGTERM handler, so a stop may interrupt scheduled jobs and "
+                "leave locks held: close the store at the end of the application's lifespan"
             )
 
 

@@ -44,7 +44,7 @@ def open_pidfd(pid: int) -> int:
 
     number: int = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, (SYS_PIDFD_OPEN, pid, 0)))
     if number < 0:
-        raise OSError(ctypes.get_errno(), "pidfd_open has failed")
+        raise OSError(ctypes.get_errno(), "pidfd_open failed")
     return number
 
 
@@ -82,7 +82,7 @@ class DeathWatch:
             for source in (connection, self._pidfd):
                 events.register(source.fileno(), select.POLLIN)
             if connection.fileno() not in dict(events.poll()):
-                raise ConnectionError("the other process has ended")
+                raise ConnectionError("the other process has exited")
 
     def follow(self, release: Callable[[bytes], None], is_closing: Callable[[], bool]) -> None:
         """After a disconnect, submit the release requests once the process dies, unless the holder closes first.

@@ -60,7 +60,7 @@ class Entrance:
         if not self._directory.has_socket():
             former, self._listening = self._listening, self._listen()
             former.close()
-            logger.warning("the socket in %s was removed, and has been made again", self._directory.path)
+            logger.warning("the socket in %s was removed, and has been recreated", self._directory.path)
 
     def wake(self) -> None:
         """Make the current and all future calls to `wait` return."""

@@ -97,7 +97,7 @@ class Holder:
                 raise
             self._start(Plan(plan.fallback, refusal=(plan.arguments, plan.newest_ns, str(error))))
             logger.error(
-                "the member of %s runs without the arguments of some processes (%s), since they have failed: %s",
+                "the member of %s is ignoring some processes' arguments (%s), since it failed to open with them: %s",
                 self._directory.path,
                 ", ".join(differences(plan.arguments, plan.fallback)),
                 error,
@@ -237,7 +237,7 @@ class Holder:
         if name == "date_ms":
             return self.tenant.machine.date_ms()
         if (answer := self.tenant.answer(name, arguments, named)) is NotImplemented:
-            raise InvalidArgument(f"process {self._pid} runs a version of tenure that does not know {name}")
+            raise InvalidArgument(f"process {self._pid} runs a version of tenure that does not support {name}")
         return answer
 
     def _forget(self, connection: socket.socket) -> None:
@@ -273,7 +273,7 @@ class Holder:
         if not self._candidates() or (plan := self._next_plan()) is None:
             return None
         names = ", ".join(differences(plan.arguments, self._running.arguments))
-        return f"the attached processes have other arguments ({names})"
+        return f"the attached processes have different arguments ({names})"
 
     def _next_plan(self) -> Plan | None:
         """Return a plan for new arguments, but only once all processes have reattached: one may need the old ones."""

@@ -88,7 +88,7 @@ class Keeper(Holder):
 
     def _send_handshake(self, connection: socket.socket, guest: Guest) -> None:
         if self.closing:
-            raise ConnectionError("the keeper is ending")
+            raise ConnectionError("the keeper is exiting")
         super()._send_handshake(connection, guest)
         self._idle_until = math.inf
         if connection is self._starter:
@@ -152,12 +152,12 @@ class Keeper(Holder):
         if self._awaits_starter:
             return None
         if self._has_outlived_a_witness():
-            return "it has failed, and a process that saw this has gone"
+            return "it has failed, and a process that was attached at the time has left"
         candidates = self._candidates()
         if self._terminated_at is not None and (
             any(map(self._is_of_another_service, candidates)) or monotonic_s() > self._terminated_at + LAST_REQUESTS_S
         ):
-            return "its keeper has got SIGTERM"
+            return "its keeper received SIGTERM"
         if not has_files(this_build()) and any(has_files(guest.build) for guest in candidates):
             return "the files of its keeper were deleted"
         is_obsolete = all(guest.build not in (None, *self._builds) for guest in self._guests.values())
@@ -209,7 +209,7 @@ def has_files(build: Build | None) -> bool:
 def main() -> NoReturn:
     """Run the keeper. Always exits with 0, because gunicorn as PID 1 reaps it and stops on some other statuses."""
     if len(sys.argv) != 2 or not stat.S_ISSOCK(os.fstat(0).st_mode):
-        sys.exit("tenure starts the keeper by itself. To run a member as a server, use `tenure serve`.")
+        sys.exit("tenure starts the keeper automatically. To run a member as a server, use `tenure serve`.")
     try:
         signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
         starter = socket.socket(fileno=os.dup(0))

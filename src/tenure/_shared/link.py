@@ -218,7 +218,7 @@ class Link:
         attachment.end()
         self._farewell = attachment.farewell
         if not self._farewell and attachment.handshake.get("is_keeper"):
-            self._farewell = {"reason": f"its keeper, process {attachment.handshake['pid']}, has ended unexpectedly"}
+            self._farewell = {"reason": f"its keeper, process {attachment.handshake['pid']}, exited unexpectedly"}
         self._takes_over_from = monotonic_s() + (YIELD_S if self._farewell.get("yields") else 0)
 
     def _note(self, last_error: Exception) -> None:
@@ -285,7 +285,7 @@ class Link:
         else:
             if attachment is not None or self.closed:
                 return attachment
-            reason = "it has ended"
+            reason = "the keeper exited during startup"
         finally:
             self.opening = False
         logger.warning(

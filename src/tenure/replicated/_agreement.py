@@ -29,13 +29,14 @@ class Agreement:
         """Report a mismatch at `index`. `name` is the command's name, or None if the result came from a snapshot."""
         call = f"the call at index {index}" if name is None else f"{self._class_name}.{name} at index {index}"
         if self.is_strict:
-            raise ValueError(f"{call} has another answer than its caller got")
+            raise ValueError(f"{call} returned a different result than its caller received")
         if self.notices:
             return
         message = (
-            f"member {self.member_id}: {call} has another answer here than its caller got, so this member's state may "
-            "differ. Either the code or a constant has changed since, or a command depends on something outside the "
-            'state, such as a global or a clock. See "When answers differ" in docs/engine.md before you close it'
+            f"member {self.member_id}: {call} has another answer here, not the one that its caller received, so this "
+            "member's state may differ. Either the code or a constant has changed since, or a command depends on "
+            'something outside the state, such as a global or a clock. See "When answers differ" in docs/engine.md '
+            "before you close it"
         )
         self.notices = (Notice("answers_differ", (self.member_id,), message),)
         logger.error("%s", message, extra={"event": "answers_differ", "member": self.member_id, "index": index})

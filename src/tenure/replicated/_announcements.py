@@ -143,8 +143,8 @@ class Announcements:
         """Raise `CommandUnavailable` unless all members accept the call, given the result of `current`."""
         if ids := self._members_among(lacking(announced, name, shape)):
             raise CommandUnavailable(
-                f"the command {name} is missing on {named(ids)}, or takes other arguments there: "
-                "start the same version there, or remove a member that is gone for good",
+                f"the command {name} is missing on {named(ids)}, or takes different arguments there: start the same "
+                "version there, or remove a member that is permanently gone",
                 members=ids,
             )
         declared = declared_by(type(self._machine.owner), name)

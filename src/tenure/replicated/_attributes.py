@@ -104,7 +104,7 @@ class Attributes:
         for name in sorted(self._local_names.intersection(vars(self.owner))):
             self._local_names -= {name}
             logger.warning(
-                "the stored %s has an attribute %s, which hides the local class attribute: delete it by a command, or "
+                "the stored %s has an attribute %s, which hides the local class attribute: delete it in a command, or "
                 "give the class attribute another name",
                 type(self.owner).__name__,
                 name,
@@ -157,8 +157,8 @@ def check_local_names(owner: object) -> frozenset[str]:
     if own := sorted(names.intersection(vars(owner))):
         raise refuse(
             "factory",
-            f"{cls.__name__}.{own[0]} is local, but is an attribute of the object, and all those are state: set it in "
-            f"the class body or as {cls.__name__}.{own[0]} = ..., not as self.{own[0]}",
+            f"{cls.__name__}.{own[0]} is local, but is an instance attribute, and those are always replicated: set it "
+            f"in the class body or as {cls.__name__}.{own[0]} = ..., not as self.{own[0]}",
         )
     return names
 

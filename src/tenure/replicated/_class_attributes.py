@@ -186,7 +186,7 @@ class ClassAttributes:
         if key not in self._named_as_state:
             self._named_as_state.add(key)
             what = "is state now: rollbacks and restarts restore it, and deployments no longer change it"
-            self._advise_local(key, what, ". If commands do change it, you need to do nothing")
+            self._advise_local(key, what, ". If commands do change it, no action is needed")
 
     def _advise_local(self, key: Key, what: str, otherwise: str = "") -> None:
         logger.warning(

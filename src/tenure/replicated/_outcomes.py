@@ -169,6 +169,6 @@ def result_of(answer: bytes, declared: Declared = ()) -> Any:
         raise decode_exception(answer, declared)
     assert answer == FORGOTTEN
     raise OutcomeUnknown(
-        "the call is too old for the table of answers, or its result too large: it may have taken effect, but does not "
-        "run again"
+        "the result is no longer stored, because the call is too old or its result too large: the call may have taken "
+        "effect, and will not run again"
     )

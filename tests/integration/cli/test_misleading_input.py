@@ -79,7 +79,8 @@ def test_an_access_key_that_continues_on_the_next_line_causes_a_warning(caplog):
     ids=["open", "shared", "cluster", "serve"],
 )
 @pytest.mark.parametrize(
-    ("name", "cause"), [(URL, "is a URL"), (URL + "x" * 300, "is a URL"), ("~no-such-user/data", "no home directory")]
+    ("name", "cause"),
+    [(URL, "is a URL"), (URL + "x" * 300, "is a URL"), ("~no-such-user/data", "not a known home directory")],
 )
 def test_a_name_that_is_no_folder_is_refused_and_makes_nothing(start, name, cause):
     with pytest.raises(InvalidArgument, match=cause) as caught:
@@ -111,11 +112,11 @@ def test_a_store_that_exists_under_such_a_name_stays_in_use(name, work, tmp_path
         store["kept"] = b"1"
     with tenure.open(name) as store:
         assert store["kept"] == b"1"
-    assert caplog.text.count("really named") == 1
-    assert "sesame" not in "".join(one for one in caplog.messages if "really named" in one)
+    assert caplog.text.count("literally named") == 1
+    assert "sesame" not in "".join(one for one in caplog.messages if "literally named" in one)
     members = {1: name, 2: f"{name}-of-another-machine"}
     tables = (f'[members.{id}]\npeer = "127.0.0.1:710{id}"\ndirectory = "{one}"\n' for id, one in members.items())
     (work / "cluster.toml").write_text('cluster = "shop"\n' + "".join(tables))
     monkeypatch.chdir(tmp_path)
     assert parse_settings(load(work / "cluster.toml"), member_id=1).directory == work / name
-    assert caplog.text.count("really named") == 2
+    assert caplog.text.count("literally named") == 2

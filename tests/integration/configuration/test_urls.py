@@ -63,8 +63,8 @@ def test_tenures_own_settings_leave_the_url_of_postgresql():
     ("typed", "cause"),
     [
         ("", "is empty"),
-        ("mysql://app:sesame@db/shop", "does not know"),
-        ("jdbc:postgresql://db/shop?password=sesame", "does not know"),
+        ("mysql://app:sesame@db/shop", "unsupported scheme"),
+        ("jdbc:postgresql://db/shop?password=sesame", "unsupported scheme"),
         ("postgresql://app:sesame/1@db/shop", "%2F"),
         ("postgresql://app:1?sesame=1@db/shop", "%3F"),
         ("postgresql://app:sesame%@db/shop", "%25"),

@@ -106,7 +106,7 @@ def test_a_full_disk_is_forgiven_once_it_has_room(small_disk, shared, obstacles,
             for written in range(1000):
                 store[f"page/{written}"] = bytes(10_000)
         wait_until(lambda: obstacles.count("has_disk_space") >= 2)
-        with pytest.raises(MemberFailed, match="make room on its disk") as refusal:
+        with pytest.raises(MemberFailed, match="free up disk space") as refusal:
             store["refused"] = b"x"
         assert refusal.value.cause == "disk_full"
         assert "being reopened" not in caplog.text  # without room, an attempt would load the store in vain

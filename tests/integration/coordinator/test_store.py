@@ -37,7 +37,7 @@ def test_one_import_and_three_lines_suffice(tmp_path):
             [sys.executable, "-W", "error", "-c", script],
             cwd=tmp_path, capture_output=True, text=True, check=False, timeout=HANG_S,
         )  # fmt: skip
-        complaints = [line for line in result.stderr.splitlines() if "the disk does not answer" not in line]
+        complaints = [line for line in result.stderr.splitlines() if "the disk is not responding" not in line]
         assert (result.returncode, result.stdout, complaints) == (0, output, [])
 
 

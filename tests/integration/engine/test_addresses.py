@@ -102,7 +102,7 @@ def test_a_port_of_the_systems_choice_is_told_to_others(tmp_path):
         ("::1:7101", None, "in brackets"),
         ("redis://127.0.0.1:7101", None, "not a URL"),
         ("two words:7101", None, "neither a numeric address nor a name"),
-        ("nobody.invalid:7101", None, 'say where it listens besides, as "0.0.0.0:7101"'),
+        ("nobody.invalid:7101", None, 'set a separate listen address, such as "0.0.0.0:7101"'),
         ("one.example:7101", "one", 'not "host:port"'),
         ("one.example:7101", "0.0.0.0:7101", "insecure"),
     ],
@@ -114,5 +114,5 @@ def test_an_address_that_cannot_be_used_says_so(tmp_path, address, listen, what)
 
 
 def test_listening_on_an_address_of_another_machine_is_refused(tmp_path):
-    with pytest.raises(AddressUnavailable, match="no address of this machine: say where it listens"):
+    with pytest.raises(AddressUnavailable, match="not an address of this machine: set a separate listen address"):
         opened(tmp_path, "192.0.2.1:7101", config=Config(insecure=True))

@@ -129,7 +129,7 @@ def test_dispatch_once_gives_the_machine_the_bytes_that_were_sent(clusters):
 def test_an_answer_that_cannot_be_encoded_stops_no_member_without_snapshots(clusters, command):
     cluster = clusters(3, machine=Echo)
     for engine in cluster.engines.values():
-        with pytest.raises(OutcomeUnknown, match=r"applied the command at index \d+, but its answer"):
+        with pytest.raises(OutcomeUnknown, match=r"applied the command at index \d+, but its result"):
             engine.propose(command)
     assert [engine.propose(b"b'a'").value for engine in cluster.engines.values()] == [b"a"] * 3
 

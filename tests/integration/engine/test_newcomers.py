@@ -106,7 +106,7 @@ def test_a_host_that_waits_to_be_let_in_is_and_one_that_does_not_run_yet_may_be(
     waits = host(members=members)
     wait_until(lambda: [one.code for one in waits.status().notices] == ["outside"])
     for change in (lambda: waits.add_learner(HOST, members[HOST]), lambda: waits.replace(3)):
-        with pytest.raises(errors.Refused, match="does not belong to the group itself: ask member 1 that does"):
+        with pytest.raises(errors.Refused, match="does not belong to the group itself: ask member 1 instead"):
             change()
     ours.add_learner(HOST, members[HOST])
     ours.add_learner(3, members[3])
@@ -136,7 +136,7 @@ def test_a_voter_that_does_not_run_is_a_learner_for_now_and_its_operator_hears_w
             ours.add_voter(HOST, address, timeout=timeout_s)
         if refusals:
             assert (type(caught.value), caught.value.id) == (errors.LearnerBehind, HOST)
-            assert "repeat the call" in str(caught.value)
+            assert "retry the call" in str(caught.value)
         return bool(refusals)
 
     monkeypatch.setattr(ours._group, "change", noting)

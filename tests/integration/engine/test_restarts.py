@@ -83,8 +83,8 @@ def test_unchanged_code_skips_the_failing_commands_that_a_stop_has_left(clusters
     cluster.elect(max(cluster.engines, key=lambda id: (cluster.engines[id].status().last_index, id)))  # one may lag
     assert same_everywhere(cluster) == {"ada": 6}
     assert State.FAILED not in [engine.state for engine in cluster.engines.values()]
-    assert f"index {index} is skipped for good" in caplog.text
-    assert f"index {index + 2} is skipped for good" in caplog.text
+    assert f"index {index} is skipped permanently" in caplog.text
+    assert f"index {index + 2} is skipped permanently" in caplog.text
 
 
 @pytest.mark.parametrize("is_recovered", [False, True])
@@ -165,7 +165,8 @@ def test_the_error_names_a_setting_that_gets_the_group_going_again(clusters, cap
     restart(cluster)
     assert same_everywhere(cluster) == {"ada": 6}
     assert (
-        f"index {index} is skipped for good, as skip_failing_up_to allows; it may have been acknowledged" in caplog.text
+        f"index {index} is skipped permanently, as skip_failing_up_to allows; it may have been acknowledged"
+        in caplog.text
     )
     cluster.config = SHORT_PROMISES
     restart(cluster)

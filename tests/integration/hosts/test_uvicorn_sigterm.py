@@ -62,4 +62,4 @@ def test_the_run_finishes_or_tenure_warns_and_the_status_stays(tmp_path, handler
         server.terminate()
         assert server.wait(HANG_S) == status
     assert (tmp_path / "output").read_text().splitlines() == output
-    assert (tmp_path / "errors").read_text().count("replaced uvicorn's handler") == (handler == "wrapping")
+    assert (tmp_path / "errors").read_text().count("replaced uvicorn's SIGTERM handler") == (handler == "wrapping")

@@ -63,4 +63,6 @@ def test_closed_engines_leave_their_addresses_to_later_ones(tmp_path):
 
 @pytest.mark.uninstrumented
 def test_too_few_addresses_are_named_as_the_cause(tmp_path):
-    assert "no memory for 200 groups: each needs 256 MiB of addresses" in run_groups(tmp_path, 24, 200).stderr
+    assert (
+        "not enough memory for 200 groups: each needs 256 MiB of address space" in run_groups(tmp_path, 24, 200).stderr
+    )

@@ -132,7 +132,7 @@ def test_a_leader_behind_a_growing_backlog_gives_way(tmp_path, network, caplog):
                 for wire in wires:  # a send of more than 8 MiB would wait for the slow links
                     wire.send(encode("SET", "file", bytes(MIB // 8)) * 56)
                 wait_until(lambda: f"member {leader.id} no longer leads" in caplog.text, "it steps down")
-            if f"member {leader.id}: its messages have long waited" in caplog.text:
+            if f"member {leader.id}: its messages took too long" in caplog.text:
                 return leader
             network.hurry(leader.id)  # a stall of the machine has caused an election
             return None

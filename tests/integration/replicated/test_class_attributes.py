@@ -203,7 +203,7 @@ def test_an_attribute_that_becomes_state_is_named_once_at_each_start(load, tmp_p
         assert bool(advice(caplog, "Bank.balances")) is (occasion != "close")
     (message,) = advice(caplog, "Bank.balances")
     assert 'deployments no longer change it. If no command changes it, make it local: @local("balances")' in message
-    assert message.endswith("If commands do change it, you need to do nothing")
+    assert message.endswith("If commands do change it, no action is needed")
     assert "__init__" not in message
     with Replicated(load().Bank, tmp_path, config=STABLE):
         assert advice(caplog, "Bank.balances") == [message] * 2, "a restore says so, too"

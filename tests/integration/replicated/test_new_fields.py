@@ -110,7 +110,7 @@ def test_it_is_loaded_after_all_if_the_replay_raises_or_answers_differently(star
                 member.call(module.Users.fail)
             assert member.read(emails) == [None] * (1 + makes)
             assert not member.engine.status().notices
-    assert "after all, since the calls cannot run again as they did" in caplog.text
+    assert "since replaying the calls did not reproduce their results" in caplog.text
 
 
 @pytest.mark.parametrize("stop", ["close", "snapshot"])

@@ -76,7 +76,7 @@ class Large(Stock):
         (Stock, "tenure://127.0.0.1:7101", {}, "cannot run your class"),
         (Stock, "memory://", {}, "cannot run your class"),
         (Stock(), "data", {}, "not an object"),
-        (Large, "data", {}, "load the data by commands"),
+        (Large, "data", {}, "load the data with commands"),
     ],
 )
 def test_what_cannot_work_is_refused_with_the_reason(tmp_path, monkeypatch, cls, where, how, why):

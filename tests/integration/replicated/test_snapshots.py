@@ -244,7 +244,7 @@ def test_the_check_does_not_set_a_singleton_back_and_says_that_it_is_left_out(tm
         check()
         assert member.read(lambda state: state.made.n) == 2
         member.engine.take_snapshot()
-    assert caplog.text.count("not loaded on trial, since the stored class Single") == 1
+    assert caplog.text.count("not test-loaded, since the stored class Single") == 1
 
 
 def test_a_finalizer_of_the_class_itself_does_not_prevent_the_check(tmp_path):
@@ -360,7 +360,7 @@ def test_a_snapshot_that_does_not_fit_into_the_timeout_is_left_out(tmp_path, cap
     member.engine._runner.snapshots._dump_s = STABLE.shutdown_timeout_s
     member.close()
     assert not closing_files(tmp_path)
-    assert "does not fit into the timeout" in caplog.text
+    assert "would exceed the close timeout" in caplog.text
 
 
 def test_a_large_snapshot_is_given_up_while_its_file_is_written(tmp_path, caplog, monkeypatch):
@@ -378,7 +378,7 @@ def test_a_large_snapshot_is_given_up_while_its_file_is_written(tmp_path, caplog
     member.close(timeout=HANG_S)
     assert len(sizes) == 1
     assert not closing_files(tmp_path)
-    assert "does not fit into the timeout" in caplog.text
+    assert "would exceed the close timeout" in caplog.text
 
 
 @pytest.mark.parametrize("graceful", [False, True])

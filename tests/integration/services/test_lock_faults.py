@@ -280,7 +280,7 @@ def test_a_lock_that_is_taken_without_a_free_descriptor_is_renewed_later(address
                 time.sleep(0.01)
         print(records[0].getMessage())
     """
-    assert "waits for a free descriptor" in run_program(addresses, program)
+    assert "is waiting for a free file descriptor" in run_program(addresses, program)
 
 
 def test_an_exit_on_the_background_thread_releases_roles(cluster, addresses):

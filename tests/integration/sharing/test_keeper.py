@@ -76,7 +76,7 @@ def test_a_killed_keeper_is_logged_with_the_signal_and_also_without_its_starter(
     other.do(f"{LOG}\n{OPEN}")
     starter.kill()
     os.kill(second, signal.SIGKILL)
-    wait_until(lambda: f"process {second}, has ended unexpectedly" in str(other.do("records")))
+    wait_until(lambda: f"process {second}, exited unexpectedly" in str(other.do("records")))
 
 
 def test_the_signals_that_reopen_a_servers_logs_do_not_end_the_keeper(worker):

@@ -617,7 +617,7 @@ def test_a_disk_that_is_full_is_named_and_the_old_version_can_go_on(tmp_path):
         code, out, err = finish_upgrade(directory)
         assert (code, out) == (1, "")
         assert err == (
-            f"tenure: no space left for {directory}: the new files need as much room as the old ones; "
+            f"tenure: no space left for {directory}: the new files need as much space as the old ones; "
             "nothing was changed\n"
         )
         assert files(directory) == files(pristine)

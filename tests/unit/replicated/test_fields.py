@@ -67,8 +67,8 @@ def test_the_arguments_of_a_logged_call_are_converted_too(define):
     ("new", "why"),
     [
         ("id", "has no default"),
-        (("id", field(default_factory=uuid.uuid4)), "makes no empty container"),
-        (("id", field(default_factory=lambda: [1])), "makes no empty container"),
+        (("id", field(default_factory=uuid.uuid4)), "does not return an empty container"),
+        (("id", field(default_factory=lambda: [1])), "does not return an empty container"),
     ],
 )
 @pytest.mark.parametrize("form", ["plain", "both"])

@@ -92,13 +92,15 @@ class RendezvousDirectory(SharedDirectory):
 
 
 def private_folder() -> Path:
-    remedy = "set TMPDIR to a folder that it may use, or open without shared=True"
+    remedy = "set TMPDIR to a writable directory, or open without shared=True"
     try:
         folder = Path(tempfile.gettempdir(), f"tenure-{os.geteuid()}")
         folder.mkdir(0o700, exist_ok=True)
         status = folder.lstat()
     except OSError as error:
-        raise StorageError(f"this process has no folder for a socket ({error}): {remedy}", errno=error.errno) from error
+        raise StorageError(
+            f"cannot create a directory for the shared store's socket ({error}): {remedy}", errno=error.errno
+        ) from error
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid() or status.st_mode & 0o077:
         raise StorageError(f"{folder} is not a private folder of this user: remove it, or {remedy}", path=str(folder))
     return folder

@@ -39,7 +39,7 @@ class ClosingSnapshot(NamedTuple):
         """Return the snapshot's chunks. Raises `StorageError` if the file is damaged or missing."""
         pieces = pieces_file.read(self.path)
         if pieces is None:
-            raise StorageError(f"{self.path} is gone: start the member again", path=str(self.path))
+            raise StorageError(f"{self.path} is missing: restart the member", path=str(self.path))
         return pieces
 
     def remove(self) -> None:

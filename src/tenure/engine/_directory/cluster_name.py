@@ -25,7 +25,7 @@ def cluster_uuid(cluster_id: str | uuid.UUID | bytes) -> uuid.UUID:
         return uuid.UUID(bytes=cluster_id)
     if not isinstance(cluster_id, str) or not cluster_id:
         raise InvalidArgument(
-            f"cluster_id: {cluster_id!r} is neither a name nor a UUID, as an object, as text or as 16 bytes",
+            f"cluster_id: {cluster_id!r} is neither a name nor a UUID (given as a uuid.UUID, a string or 16 bytes)",
             field="cluster_id",
         )
     try:

@@ -55,14 +55,14 @@ def directory_named(
     first = scheme[0] if scheme else name.partition("/")[0]  # the rest of a URL may hold a password
     if in_use(folder / name):
         logger.warning(
-            "directory: the data is below a folder that is really named %s, and stays in use; stop the member, "
-            "move its directory to an ordinary path, and give that path",
+            "directory: using existing data under a folder literally named %s; stop the member, move its directory to "
+            "an ordinary path, and use that path instead",
             (folder / first).absolute(),
         )
         return str((folder / name).absolute())
     if scheme:
-        raise refuse("directory", f"{first}//... is a URL, but the path of a folder is needed here")
+        raise refuse("directory", f"{first}//... is a URL, but a directory path is required")
     expanded = os.path.expanduser(name)  # noqa: PTH111 - `Path` raises a RuntimeError for an unknown user
     if expanded == name:
-        raise refuse("directory", f"{first} names no home directory on this machine: write the whole path")
+        raise refuse("directory", f"{first} is not a known home directory on this machine: use the full path")
     return expanded

@@ -47,7 +47,10 @@ def explain_foreign(error: ForeignCluster, directory: str, cluster: uuid.UUID, m
     else:
         return error
     if is_other_member and owner == 1:
-        remedy += f". If it comes from a backup, restore that again with {RESTORE}: without them, it makes member 1"
+        remedy += (
+            f". If it comes from a backup, restore it again with {RESTORE}: without these options, a restore creates "
+            "member 1"
+        )
     return ForeignCluster(
         f"{directory} belongs to member {owner} of cluster {called(owner_cluster)}, not to member {member_id} of "
         f"cluster {called(cluster)}: {remedy}",
@@ -66,8 +69,8 @@ def warn_if_alone(roster: Roster, member_id: int, listed_voters: Sequence[int]) 
     if len(listed_voters) > 1 and roster.base_voters == (member_id,) and not has_changed:
         logger.warning(
             "member %d is the only voter of its cluster, although its settings list %d, so no other member has its "
-            "data. Add the others with `tenure members add` or `add_voter`. If its directory comes from a backup, "
-            "you can instead restore that for every member with %s",
+            "data. Add the others with `tenure members add` or `add_voter`. If its directory comes from a backup, you "
+            "can instead restore the backup for every member with %s",
             member_id,
             len(listed_voters),
             RESTORE,

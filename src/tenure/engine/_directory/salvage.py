@@ -86,7 +86,9 @@ def read(folder: Path, cluster_id: uuid.UUID) -> Remains:
         errors.insert(0, error)
     remains = salvage(folder, cluster_id, snapshots, reached)
     if not remains.groups:
-        errors[0].args = (f"{finding_of(errors[0])} No snapshot is intact, nor the log's beginning: restore a backup",)
+        errors[0].args = (
+            (f"{finding_of(errors[0])} No snapshot is intact, and neither is the start of the log: restore a backup"),
+        )
         raise errors[0]
     return remains._replace(damage=(*map(finding_of, errors), *remains.damage))
 

@@ -42,8 +42,8 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
         if other is not None and other.groups:
             raise InvalidArgument(
                 f"address: the host at {address} has groups={other.groups}, but this cluster has "
-                f"groups={1 + len(core.further)}; start it with the cluster's number, an empty directory, and all "
-                "members in its settings or --join",
+                f"groups={1 + len(core.further)}; start it with the cluster's group count, an empty directory, and "
+                "all members in its settings or --join",
                 field="address",
             )
         if other is not None and other.other_group:

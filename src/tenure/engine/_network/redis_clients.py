@@ -62,9 +62,9 @@ class RedisClients:
         first_map: bytes = b"",
     ) -> None:
         if isinstance(io_threads, bool) or not isinstance(io_threads, int) or not 0 <= io_threads <= MAX_IO_THREADS:
-            raise refuse("io_threads", f"{io_threads!r} is not a number of threads, 0 to {MAX_IO_THREADS}")
+            raise refuse("io_threads", f"{io_threads!r} is not a number of threads from 0 to {MAX_IO_THREADS}")
         if io_threads and address is None and listen is None:
-            raise refuse("io_threads", "are for Redis clients: pass `redis`, too")
+            raise refuse("io_threads", "these threads only serve Redis clients: pass `redis` too")
         self._addresses = (address, listen)
         self._password = password
         self._io_threads = io_threads
@@ -92,7 +92,7 @@ class RedisClients:
         if password == "":
             raise refuse("redis_password", "is empty: pass None for no password")
         if reason := scripts_lacking():
-            logger.warning("member %d refuses the scripts of Redis clients: %s", facts.member_id, reason)
+            logger.warning("member %d cannot run Redis scripts: %s", facts.member_id, reason)
         # A request or a dump is a little larger than the value in it.
         max_bytes = max(32 << 20, config.options()["max_unit_bytes"]) + (1 << 16)
         self.front = RedisFrontEnd(

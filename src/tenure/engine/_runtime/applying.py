@@ -105,7 +105,7 @@ class ApplyPump:
                 elif not self._do(*work):
                     break
             except Exception:  # out of memory; the batch is not delivered again, so the member must stop
-                logger.exception("committed commands or their answers could not be passed on")
+                logger.exception("failed to deliver committed commands or their results")
                 self._fail(Code.MEMORY)
                 break
         self._guard.end_applying()
@@ -220,7 +220,7 @@ class ApplyPump:
             return fallback.replay(index, data)
         except Exception as error:  # noqa: BLE001 - whatever the command raises
             logger.warning(
-                "member %d loads %s after all, since the calls cannot run again as they did (%s)",
+                "member %d is falling back to %s, since replaying the calls did not reproduce their results (%s)",
                 self._member,
                 fallback.closed.path,
                 summary_of(error),

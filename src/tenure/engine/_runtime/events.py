@@ -78,9 +78,9 @@ def slice_end_ns(lifecycle: Lifecycle) -> int:
 def hang_notices(member: int, index: int) -> tuple[Notice, ...]:
     """Return a notice that `apply` is stuck at `index`, or no notice if `index` is 0."""
     message = (
-        f"member {member} applies nothing, since its state machine has been busy with the command at index {index} for "
-        "longer than apply_limit_s; a leader hands over if it can. Restart the member if the call is blocked, or raise "
-        "the limit if commands take so long"
+        f"member {member} cannot apply commands, since its state machine has been busy with the command at index "
+        f"{index} for longer than apply_limit_s; if it is the leader, it tries to transfer leadership. Restart the "
+        "member if the call is blocked, or raise the limit if commands normally take this long"
     )
     return (Notice("hung_apply", (member,), message),) if index else ()
 
@@ -156,9 +156,9 @@ class Leadership:
             )
         elif kind == EVENT_BACKLOG:
             logger.warning(
-                "member %d%s: its messages have long waited to reach a majority, so leadership was given up; if "
-                "members were paused or suspended, there is nothing to do; otherwise check the bandwidth between the "
-                "members, and the size of the writes",
+                "member %d%s: its messages took too long to reach a majority, so leadership was given up; if members "
+                "were paused or suspended, there is nothing to do; otherwise check the bandwidth between the members, "
+                "and the size of the writes",
                 member,
                 self._of_group,
                 extra={"event": "backlog", "member": member, "term": term, "group": self._group},
@@ -168,7 +168,7 @@ class Leadership:
         elif kind == EVENT_SILENT_PEER:
             logger.warning(
                 "member %d: nothing has arrived from member %d for six seconds, so both connections are replaced; if "
-                "that member runs, check the network and any proxy between them",
+                "that member is running, check the network and any proxy between them",
                 member,
                 leader,  # for this event, the field holds the peer's id
                 extra={"event": "silent_peer", "member": member, "peer": leader},
@@ -183,7 +183,7 @@ class Leadership:
             logger.error("%s", hang_notices(member, index)[0].message, extra=extra)
         elif not index:
             extra = {"event": "apply_returned", "member": member}
-            logger.warning("member %d: the call of apply that exceeded apply_limit_s has returned", member, extra=extra)
+            logger.warning("member %d: the apply call that exceeded apply_limit_s has returned", member, extra=extra)
 
     def _failed(self, code: int) -> None:
         failure = failure_name(code)
@@ -248,7 +248,7 @@ class Leadership:
             try:
                 fn()
             except Exception:
-                logger.exception("a callback for the loss of leadership raised an exception")
+                logger.exception("a leadership loss callback raised an exception")
         self.watch.update(False)
 
 
@@ -303,5 +303,5 @@ def cause_of_stall() -> str:
         os.close(os.open(os.devnull, os.O_RDONLY))
     except OSError as error:
         if error.errno in (errno.EMFILE, errno.ENFILE):
-            return "the log waits because too many files are open (raise the limit with ulimit -n)"
-    return "the disk does not answer (or this process was paused)"
+            return "the log is stalled because too many files are open (raise the limit with ulimit -n)"
+    return "the disk is not responding (or this process was paused)"

@@ -42,7 +42,7 @@ class StoreUse(NamedTuple):
     def explained(self, member_id: int) -> str:
         """Format the warning for a full store."""
         of_group = f" in group {self.group}" if self.group else ""
-        limit, remedy = "that its addresses can hold", "spread them over more groups"
+        limit, remedy = "that its address space can hold", "spread them over more groups"
         if self.is_set:
             limit, remedy = "of max_memory_bytes", "restart the members with a higher limit"
         return (

@@ -34,15 +34,15 @@ def health_notices(member: int, groups: Sequence[Mapping[str, int]]) -> tuple[No
             "leader_silent",
             (member, leader),
             f"member {member} has heard from no leader for more than ten seconds, so its calls time out; its last "
-            f"leader was member {leader}; check that a majority of the voters runs, and that this member was not "
-            "removed",
+            f"leader was member {leader}; check that a majority of the voters are running, and that this member was "
+            "not removed",
         )
         for leader in sorted({gauges["silent_leader"] for gauges in groups} - {0})
     ]
     if any(gauges["log_is_stalled"] for gauges in groups):
         message = (
             f"member {member} has waited more than ten seconds for a write to its log, so its calls time out; check "
-            "its disk, and its limit of open files"
+            "its disk and its open file limit"
         )
         notices.append(Notice("log_stalled", (member,), message))
     return tuple(notices)

@@ -57,4 +57,4 @@ class LeadershipWatch:
             try:
                 watcher.callback(leads)
             except Exception:
-                logger.exception("a callback for changes of leadership raised an exception")
+                logger.exception("a leadership change callback raised an exception")

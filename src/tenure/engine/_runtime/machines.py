@@ -47,8 +47,8 @@ def warn_about_groups(groups: int, member_id: int, config: Config, *, serves_red
         return
     if limit := config.max_memory_bytes:
         logger.warning(
-            "member %d: max_memory_bytes counts for each of the %d groups, so the items of this host may take %s "
-            "bytes; to limit the host, divide the setting by the number of groups",
+            "member %d: max_memory_bytes applies to each of the %d groups, so this host's data may take %s bytes; to "
+            "limit the host, divide the setting by the number of groups",
             member_id,
             groups,
             f"{groups * limit:,}",
@@ -82,5 +82,6 @@ def machines_of_other_groups(groups: object, state_machine: object) -> tuple[Key
         return with_shared_addresses(KeyValueMachine, groups - 1)
     except MemoryError:
         raise MemoryError(
-            f"no memory for {groups} groups: each needs 256 MiB of addresses; use fewer groups, or raise `ulimit -v`"
+            f"not enough memory for {groups} groups: each needs 256 MiB of address space; use fewer groups, or raise "
+            "`ulimit -v`"
         ) from None

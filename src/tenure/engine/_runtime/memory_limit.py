@@ -85,8 +85,8 @@ class MemoryMonitor:
         if resident > limit * CLOSE and not self._said:
             self._said = True
             logger.warning(
-                "member %d: this process uses %d of the %d MiB of memory that it may have, and will die if it needs "
-                "more; set max_memory_bytes, the same on all members, or give it more memory",
+                "member %d: this process uses %d of the %d MiB of memory available to it, and will be killed if it "
+                "needs more; set max_memory_bytes, the same on all members, or give it more memory",
                 self._member,
                 resident >> 20,
                 limit >> 20,

@@ -101,7 +101,7 @@ class Rollbacks:
         self._recent.append((self._began_s, now_s()))
         index, self.undecided_index = self.undecided_index, 0
         logger.warning(
-            "member %d: the command at index %d is skipped for good%s",
+            "member %d: the command at index %d is skipped permanently%s",
             self._member,
             index,
             ", as skip_failing_up_to allows; it may have been acknowledged" if index <= self._skip_up_to else "",
@@ -116,8 +116,8 @@ class Rollbacks:
         if len(spans) <= 1 or sum(spans) < NOTICE_SHARE * WINDOW_S:
             return ()
         message = (
-            f"member {self._member} has rolled back {len(spans)} commands in {WINDOW_S:g} s, and other calls wait or "
-            f"are refused meanwhile. Last, {self._name} raised {self._exception_name}: stop such calls, or reject them "
-            "before the first change, by Refused or by an exception that @command(raises=...) declares"
+            f"member {self._member} has rolled back {len(spans)} commands in {WINDOW_S:g} s, which delays or rejects "
+            f"other calls. Most recently, {self._name} raised {self._exception_name}: stop such calls, or reject them "
+            "before the first change, by raising Refused or an exception that @command(raises=...) declares"
         )
         return (Notice("rollbacks", (self._member,), message),)

@@ -111,7 +111,7 @@ def reset_to_initial_state(
     elif (stored := initial_state_file.read(directory)) is not None:
         if stored != initial:
             path = f"{directory}/{initial_state_file.FILE_NAME}"
-            remedy = ". Let restore accept that snapshot, or delete the file to begin with this object's own state"
+            remedy = ". Make restore accept that snapshot, or delete the file to begin with this object's own state"
             with refusing(f"restore raised an exception for {path}:", remedy):
                 machine.restore(stored)
         return stored
@@ -145,7 +145,7 @@ def load_newest(
             machine.restore_complete(pieces := snapshot.read())
         except Exception as error:  # noqa: BLE001 - for example, after a deployment was rolled back
             logger.warning(
-                "%s cannot be loaded (%s), so the member starts from an earlier state, and runs the later calls again",
+                "%s cannot be loaded (%s), so the member starts from an earlier state, and replays the later calls",
                 snapshot.path,
                 summary_of(error),
                 extra={"event": "closing_snapshot_unreadable"},
@@ -170,8 +170,8 @@ def refusing(what: str, remedy: str = "") -> Iterator[None]:
 
 def warn_of_reuse(machine: CheckedMachine, why: str) -> None:
     logger.warning(
-        "another engine has used this %s, and %s. The log is applied on top of what it holds, so commands may count "
-        "twice: give each engine a new object",
+        "another engine has used this %s, and %s. The log is applied on top of its current state, so commands may be "
+        "applied twice: give each engine a new object",
         machine.name,
         why,
         extra={"event": "machine_reused"},

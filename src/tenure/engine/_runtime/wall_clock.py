@@ -21,8 +21,8 @@ def clock_notices(member_id: int, machine: object) -> tuple[Notice, ...]:
         return ()
     direction = "ahead of" if ahead_ms > 0 else "behind"
     message = (
-        f"the clock of member {member_id}'s machine is {abs(ahead_ms) / 1000:.1f} s {direction} the date that the "
-        "members agree on: set it, or check its time service; TTLs and locks do not depend on it unless all machines "
-        "reboot at once"
+        f"the clock of member {member_id}'s machine is {abs(ahead_ms) / 1000:.1f} s {direction} the time that the "
+        "members agree on: correct the clock, or check its time service; TTLs and locks do not depend on it unless "
+        "all machines reboot at once"
     )
     return (Notice("clock", (member_id,), message),)

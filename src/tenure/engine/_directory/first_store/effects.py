@@ -88,4 +88,4 @@ def dump(items: Iterable[tuple[bytes, bytes, int]], size: int, *, version: int, 
 
 def apply(store: StoreDriver, index: int, changes: bytes) -> None:
     if store.apply(index, 1, changes) != 0:
-        raise MemoryError("no memory for the state")
+        raise MemoryError("out of memory while converting the store")

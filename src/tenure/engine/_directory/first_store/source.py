@@ -133,7 +133,9 @@ def read(folder: Path) -> Source:
             groups, _ = log.recover()
             cluster_id, member_id, starts = log.cluster_id, log.host_id, log.start_counter
     if set(groups) - {0}:
-        raise StorageError(f"{folder} has several groups, which the first store never had", path=str(folder))
+        raise StorageError(
+            f"{folder} has several groups, which the first release's format does not support", path=str(folder)
+        )
     hard, base, entries = groups[0] if groups else (HardState(), None, [])
     snapshot = newest_snapshot(SnapshotFolder(folder, cluster_id), base, entries)
     index = 0 if snapshot is None else snapshot.index

@@ -59,7 +59,7 @@ class FirstStore:
         try:
             name, version, _, self.timestamp, self.ceiling, count, _ = DUMP_HEAD.unpack_from(state)
             if (name, version) != (DUMP_NAME, DUMP_VERSION):
-                raise ValueError("not a snapshot of the first store")
+                raise ValueError("the snapshot is not in the first release's format")
             at = DUMP_HEAD.size
             for _ in range(count):
                 key_size, value_size, end, _ = DUMP_ITEM.unpack_from(state, at)
@@ -111,7 +111,7 @@ class FirstStore:
             case Opcode.BATCH:
                 for argument in command.arguments:
                     nested = parse(argument, inside=True)
-                    assert nested is not None, "the whole was checked"
+                    assert nested is not None, "the batch was already validated"
                     self.carry_out(nested)
             case Opcode.SET | Opcode.CAS:
                 self.set_where(command)

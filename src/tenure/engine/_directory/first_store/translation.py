@@ -51,7 +51,7 @@ def with_founders(source: Source) -> Iterator[NewEntry]:
             continue
         if entry.data or entry.kind != NORMAL:
             raise StorageError(
-                f"{source.folder}: its log does not begin as one of the first store", path=str(source.folder)
+                f"{source.folder}: the first log entry is not in the first release's format", path=str(source.folder)
             )
         nonce = group_nonce(source.cluster_id)
         yield entry.term, 1, founding_payload(nonce, source.roster.base_voters, source.roster.base_learners), FOUNDING

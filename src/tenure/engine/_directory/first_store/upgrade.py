@@ -155,7 +155,7 @@ def convert(folder: Path, *, dry_run: bool, progress: Progress) -> Upgraded:
             remove_built(folder)  # free the space, so that the old version can keep running
         if isinstance(error, DiskFull) or (isinstance(error, OSError) and error.errno in FULL):
             raise DiskFull(
-                f"no space left for {folder}: the new files need as much room as the old ones; nothing was changed",
+                f"no space left for {folder}: the new files need as much space as the old ones; nothing was changed",
                 path=str(folder),
                 errno=error.errno,
             ) from error
