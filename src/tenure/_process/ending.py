@@ -103,7 +103,7 @@ class Ending:
 
     def _after_main_thread(self) -> None:
         self.has_begun = True
-        if goes_on():
+        if has_live_threads():
             return
         if not has_pool():
             take(finishing_work)
@@ -115,9 +115,9 @@ class Ending:
 
     def _after_target(self) -> None:
         self.has_begun = True
-        if has_pool() and not goes_on():
+        if has_pool() and not has_live_threads():
             threading._shutdown()  # type: ignore[attr-defined]  # `multiprocessing` may wait for the pools only later
-        if not goes_on():
+        if not has_live_threads():
             finish()
 
 
@@ -132,7 +132,7 @@ def has_pool() -> bool:
     return not set(pool_threads()).isdisjoint(threading.enumerate())
 
 
-def goes_on() -> bool:
+def has_live_threads() -> bool:
     """Whether Python will wait for any threads other than pool threads before exiting."""
     pooled, ours = pool_threads(), (threading.current_thread(), threading.main_thread())
     return any(not thread.daemon and thread not in ours and thread not in pooled for thread in threading.enumerate())
@@ -158,7 +158,7 @@ def finish() -> None:
 
 endings = PerProcess(Ending)
 watched_handlers = PerProcess(set[int])  # the ids of the live SIGTERM handlers being watched
-has_told = PerProcess(list[bool])  # non-empty once the warning has been logged, or would be too late
+has_warned = PerProcess(list[bool])  # non-empty once the warning has been logged, or would be too late
 
 
 def prepare() -> Ending:
@@ -176,7 +176,7 @@ def watch_sigterm() -> None:
     [key] = map(id, map(_signal.getsignal, [signal.SIGTERM]))
     if key not in watched and callable(handler := signal.getsignal(signal.SIGTERM)):
         watched.add(id(handler))
-        warned = has_told.get()
+        warned = has_warned.get()
         with contextlib.suppress(TypeError):  # the handler does not support weak references
             weakref.finalize(handler, after_handler, id(handler), watched, warned).atexit = False
         if not warned and replaces_uvicorns(handler):
@@ -194,10 +194,10 @@ def replaces_uvicorns(handler: object) -> bool:
     return os.getpid() != 1 and is_called_by(main_stack(), "uvicorn.server")
 
 
-def after_handler(key: int, watched: set[int], told: list[bool]) -> None:
+def after_handler(key: int, watched: set[int], warned: list[bool]) -> None:
     watched.discard(key)
     if is_called_by(frames := stack_of(sys._getframe(1)), *KNOWN.raising):
-        told.append(True)
+        warned.append(True)
         if (ending := endings.if_made()) is not None and is_called_by(frames, *KNOWN.working):
             servers = (frame.f_locals.get("self") for frame in frames if is_called_by([frame], *KNOWN.raising))
             if any(getattr(server, "force_exit", False) for server in servers):

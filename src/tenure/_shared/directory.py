@@ -79,7 +79,7 @@ class SharedDirectory:
             file_lock(self._handle, fcntl.F_OFD_SETLK, fcntl.F_UNLCK)
             return
         file_lock(self._handle, fcntl.F_OFD_SETLK, fcntl.F_RDLCK, (generation, 1))
-        for others in all_but(generation):
+        for others in ranges_excluding(generation):
             file_lock(self._handle, fcntl.F_OFD_SETLK, fcntl.F_UNLCK, others)
 
     def has_attached(self) -> bool:
@@ -132,11 +132,12 @@ def new_generation() -> int:
 def have_all_returned(holder_lock: Descriptor, generation: int) -> bool:
     """Whether all attached processes have reattached to the holder with this `generation`."""
     return all(
-        file_lock(holder_lock, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, span) == fcntl.F_UNLCK for span in all_but(generation)
+        file_lock(holder_lock, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, span) == fcntl.F_UNLCK
+        for span in ranges_excluding(generation)
     )
 
 
-def all_but(generation: int) -> list[tuple[int, int]]:
+def ranges_excluding(generation: int) -> list[tuple[int, int]]:
     return [(0, generation), (generation + 1, 0)]
 
 

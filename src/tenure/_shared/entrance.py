@@ -55,7 +55,7 @@ class Entrance:
         _, (descriptor,) = receive_descriptors(self._arrivals)
         return private(lambda: socket.socket(fileno=descriptor.detach()))
 
-    def mend(self) -> None:
+    def restore_socket(self) -> None:
         """Recreate the socket if its file was removed. The old socket cannot be bound again."""
         if not self._directory.has_socket():
             former, self._listening = self._listening, self._listen()

@@ -80,7 +80,7 @@ class Holder:
         self._guests: dict[socket.socket, Guest] = {}
         self._leaving: list[socket.socket] = []  # connections whose process waits in `close` for the member to stop
         self._reason = ""  # why the member is being handed over
-        self._last_words: collections.deque[bytes] = collections.deque()  # closing requests of detached processes
+        self._closing_requests: collections.deque[bytes] = collections.deque()  # closing requests of detached processes
         self._ending = threading.Lock()
         self._has_ended = False
         try:
@@ -132,7 +132,7 @@ class Holder:
                     checked = monotonic_s()
                     self._reconsider()
                     self._reopen_if_due()
-                    self._entrance.mend()
+                    self._entrance.restore_socket()
             except OSError:  # out of descriptors, or the directory is gone too
                 time.sleep(RETRY_S)
 
@@ -152,7 +152,7 @@ class Holder:
                 try:
                     (name, arguments, named), _ = receive(connection)
                     if must_refuse(connection.fileno(), vital=name not in WAITING_QUERIES):
-                        raise self._crowded()
+                        raise self._too_many_files()
                     if name == "attach":
                         self._attend(connection, Guest(**fields_of(Guest, named)))
                     else:
@@ -167,10 +167,10 @@ class Holder:
     def _end_sessions(self) -> None:
         """Drop the stored answers of detached processes. If this fails, the leader drops them a few minutes later."""
         with contextlib.suppress(IndexError, TenureError):
-            while self._last_words:
-                self.tenant.end_session(self._last_words.popleft())
+            while self._closing_requests:
+                self.tenant.end_session(self._closing_requests.popleft())
 
-    def _crowded(self) -> Closed:
+    def _too_many_files(self) -> Closed:
         """Return the error for running out of descriptors. `Closed` makes the other process retry."""
         return Closed(
             f"process {self._pid}, which holds the member, has too many open files: raise its limit (ulimit -n)"
@@ -219,7 +219,7 @@ class Holder:
                 pass
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE):
-                    raise self._crowded() from error
+                    raise self._too_many_files() from error
                 handshake["not_exported"] = f"the holder cannot share it: {error}"
         try:
             send(
@@ -247,7 +247,7 @@ class Holder:
             self._connections.pop(connection, None)
             if (guest := self._guests.pop(connection, None)) is not None:
                 if guest.last_word is not None:
-                    self._last_words.append(guest.last_word)
+                    self._closing_requests.append(guest.last_word)
                 self._reconsider()
                 if self._reason and not self._has_ended:
                     self._leaving.append(connection)

@@ -114,7 +114,7 @@ class Keeper(Holder):
             super()._forget(connection)
 
     def _may_stay(self) -> bool:
-        if self._server is None or self._terminated_at is not None or self.tenant.has_failed_for_good():
+        if self._server is None or self._terminated_at is not None or self.tenant.has_failed_permanently():
             return False
         return not has_ended(self._server)
 
@@ -142,7 +142,7 @@ class Keeper(Holder):
 
         The keeper then exits, so that reloading the workers reopens the member, as it would without a keeper.
         """
-        if not self.tenant.has_failed_for_good():
+        if not self.tenant.has_failed_permanently():
             return False
         if self._witnesses is None:
             self._witnesses = set(self._guests)

@@ -83,7 +83,7 @@ class Tenant(Protocol):
     def failure(self) -> str | None:
         """Return the cause if the tenant has failed and should be reopened now, otherwise None."""
 
-    def has_failed_for_good(self) -> bool:
+    def has_failed_permanently(self) -> bool:
         """Whether the tenant has failed permanently, so that `failure` will never ask to reopen it."""
 
     def expect_end(self) -> None:
@@ -194,7 +194,7 @@ class MemberTenant:
         cause = passing_failure(self.engine)
         return cause if cause is not None and self._reopening.is_due(self.engine, cause) else None
 
-    def has_failed_for_good(self) -> bool:
+    def has_failed_permanently(self) -> bool:
         """See `Tenant`."""
         return self.engine.state is State.FAILED and passing_failure(self.engine) is None
 

@@ -59,7 +59,7 @@ class MemberArguments:
 def differences(given: Mapping[str, Any], running: Mapping[str, Any]) -> dict[str, str]:
     """Map the name of each argument that differs from the running member's to a description of the difference."""
     running = {"cluster": UNNAMED, "member_id": 1, "config": DEFAULT_SETTINGS, **running}
-    return {name: found for name, value in given.items() if (found := difference(name, value, running.get(name)))}
+    return {name: text for name, value in given.items() if (text := difference(name, value, running.get(name)))}
 
 
 def plain_value(value: object) -> object:

@@ -43,7 +43,7 @@ class Probe(contextlib.ExitStack):
         members = dict(given.members or {})
         self._others = members.keys() - {given.member_id or 1}
         with contextlib.ExitStack() as stack:
-            logger.addFilter(is_of_a_member)
+            logger.addFilter(is_not_about_probe)
             self._stranger = NativeEngine(
                 KeyValueMachine(),
                 directory=stack.enter_context(temporary_directory(spare)),
@@ -79,6 +79,6 @@ def temporary_directory(spare: str) -> tempfile.TemporaryDirectory[str]:
         return tempfile.TemporaryDirectory(prefix="probe-", dir=spare)
 
 
-def is_of_a_member(record: logging.LogRecord) -> bool:
+def is_not_about_probe(record: logging.LogRecord) -> bool:
     """Filter out the probe's log records, which would advise the operator to add it to the group."""
     return str(STRANGER) not in record.getMessage()

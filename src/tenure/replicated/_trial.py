@@ -41,7 +41,7 @@ class Trial:
     def check_of(self, data: bytes, classes: list[type]) -> Callable[[], None]:
         """Return a function that raises if `data`, which has objects of `classes`, would fail to load at startup."""
         for cls in (*classes, *self._initial_classes):
-            if (why := obstacle_in(cls, self._root)) is not None:
+            if (why := why_unsafe_to_copy(cls, self._root)) is not None:
                 self._report(cls, why)
                 return functools.partial(check_constructors, classes)
         return lambda: self.load(data)
@@ -82,7 +82,7 @@ def new_stand_in(cls: type) -> object:
 
 
 @functools.lru_cache(maxsize=1024)
-def obstacle_in(cls: Any, root: type) -> str | None:
+def why_unsafe_to_copy(cls: Any, root: type) -> str | None:
     """Return why copying an instance of `cls` could affect live objects, or None if it is safe."""
     if hasattr(cls, "__del__") and is_users(module_of(cls, "__del__"), root):
         return "has its own __del__"

@@ -72,15 +72,15 @@ class Reader:
                 pass
         return self._load(ConvertingUnpickler(stream_of(data), conversions), metadata)
 
-    def _load(self, unpickler: CompiledUnpickler | ConvertingUnpickler, more: dict[str, Any]) -> tuple[Any, Any]:
+    def _load(self, unpickler: CompiledUnpickler | ConvertingUnpickler, metadata: dict[str, Any]) -> tuple[Any, Any]:
         unpickler.reader = self
-        return unpickler.load(), unpickler.load() if CLASS_ATTRIBUTES in more else None
+        return unpickler.load(), unpickler.load() if CLASS_ATTRIBUTES in metadata else None
 
-    def lacks_layout(self, found: object, name: ClassName) -> bool:
+    def lacks_layout(self, cls: object, name: ClassName) -> bool:
         """Whether an earlier release may have stored objects of this class by name, without their layout."""
-        if self._layouts is None or name in self._layouts or not isinstance(found, type):
+        if self._layouts is None or name in self._layouts or not isinstance(cls, type):
             return False
-        return (layout := layout_of(found)) is not None and layout[0] != AS_LIST
+        return (layout := layout_of(cls)) is not None and layout[0] != AS_LIST
 
     def find(self, module_name: str, name: str) -> Any:
         """Look up a class or function by name, importing its module if necessary."""

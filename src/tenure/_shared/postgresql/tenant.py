@@ -99,7 +99,7 @@ class CopyTenant:
     def failure(self) -> None:
         """Return None, since an instance recovers on its own."""
 
-    def has_failed_for_good(self) -> bool:
+    def has_failed_permanently(self) -> bool:
         """Return False, since an instance recovers on its own."""
         return False
 

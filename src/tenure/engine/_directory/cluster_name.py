@@ -9,7 +9,7 @@ from tenure.errors import InvalidArgument
 __all__ = ["UNNAMED", "called", "cluster_uuid"]
 
 NAMESPACE = uuid.UUID("6f1b3b5e-54a5-4d52-9c0d-3d1f3a2b7e10")
-said: dict[uuid.UUID, str] = {}  # the names that this process has seen
+known_names: dict[uuid.UUID, str] = {}  # the names that this process has seen
 UNNAMED = "tenure"  # the default cluster name
 
 
@@ -32,11 +32,11 @@ def cluster_uuid(cluster_id: str | uuid.UUID | bytes) -> uuid.UUID:
         return uuid.UUID(cluster_id)
     except ValueError:
         identity = uuid.uuid5(NAMESPACE, cluster_id)
-        said[identity] = cluster_id
+        known_names[identity] = cluster_id
         return identity
 
 
 def called(identity: uuid.UUID) -> str:
     """Return the cluster's name if this process knows it, else its UUID, for messages."""
     cluster_uuid(UNNAMED)
-    return f'"{said[identity]}"' if identity in said else str(identity)
+    return f'"{known_names[identity]}"' if identity in known_names else str(identity)

@@ -89,8 +89,8 @@ def move(
     last: str | None = None,
 ) -> None:
     """Durably move the files from `source` to `target`, starting with `first` and ending with `last`."""
-    names = [one.name for one in source.iterdir() if one.is_file() and one.name not in STAY and goes(one.name)]
-    for name in sorted(names, key=lambda one: (one != first, one == last, one)):
+    names = [file.name for file in source.iterdir() if file.is_file() and file.name not in STAY and goes(file.name)]
+    for name in sorted(names, key=lambda file: (file != first, file == last, file)):
         if name == last:
             sync_directory(source)
             sync_directory(target)

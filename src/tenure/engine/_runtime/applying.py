@@ -168,7 +168,7 @@ class ApplyPump:
                 self._raised(group, error)
                 return True
             for command, answer in zip(group, answers, strict=True):
-                results[command.index - first] = told(answer)
+                results[command.index - first] = answer_for_host(answer)
         self._finish(entries, results)
         return True
 
@@ -199,7 +199,7 @@ class ApplyPump:
             try:
                 results[index - first] = apply_one(index, data)
             except Refused as refusal:
-                results[index - first] = told(refusal)
+                results[index - first] = answer_for_host(refusal)
             except BaseException as error:  # noqa: BLE001 - as in `_apply`
                 edge.end_call()
                 guard.was_whole_at(index - 1)
@@ -330,7 +330,7 @@ class ApplyPump:
         self._edge.fail(code)
 
 
-def told(answer: object) -> object:
+def answer_for_host(answer: object) -> object:
     """Convert a command's result to the form that the host expects."""
     if isinstance(answer, Refused):
         return (refusal_to_bytes(answer),)

@@ -73,7 +73,7 @@ class MemoryMonitor:
         self._member = member
         self._groups = groups
         self._next_s = 0.0
-        self._said = False
+        self._has_warned = False
 
     def check(self) -> None:
         """Check memory use, at most once every EVERY_S seconds."""
@@ -82,8 +82,8 @@ class MemoryMonitor:
             return
         self._next_s = now + EVERY_S
         resident, limit = resident_bytes(), limit_bytes(self._groups)
-        if resident > limit * CLOSE and not self._said:
-            self._said = True
+        if resident > limit * CLOSE and not self._has_warned:
+            self._has_warned = True
             logger.warning(
                 "member %d: this process uses %d of the %d MiB of memory available to it, and will be killed if it "
                 "needs more; set max_memory_bytes, the same on all members, or give it more memory",
@@ -93,4 +93,4 @@ class MemoryMonitor:
                 extra={"event": "little_room", "member": self._member, "resident": resident, "limit": limit},
             )
         elif resident < limit * CALM:
-            self._said = False
+            self._has_warned = False

@@ -125,11 +125,11 @@ def read(folder: Path) -> Source:
         )
     with tempfile.TemporaryDirectory(prefix="tenure-") as name:
         links = Path(name)
-        (links / "identity").write_bytes(as_todays(identity))
+        (links / "identity").write_bytes(with_current_version(identity))
         segments = sorted(folder.glob("wal-*.log"))
         for path in segments:
             (links / path.name).symlink_to(path.absolute())
-        with named_rightly(links, folder), LogReader(links) as log:
+        with original_paths_in_errors(links, folder), LogReader(links) as log:
             groups, _ = log.recover()
             cluster_id, member_id, starts = log.cluster_id, log.host_id, log.start_counter
     if set(groups) - {0}:
@@ -161,7 +161,7 @@ def owner_of(folder: Path) -> tuple[bytes, int]:
     return identity[CHECKED_FROM:MEMBER_AT], int.from_bytes(identity[MEMBER_AT : MEMBER_AT + 8], "little")
 
 
-def as_todays(identity: bytes) -> bytes:
+def with_current_version(identity: bytes) -> bytes:
     """Return the identity with the current format version."""
     patched = bytearray(identity)
     struct.pack_into("<I", patched, VERSION_AT, TODAYS_VERSION)
@@ -170,7 +170,7 @@ def as_todays(identity: bytes) -> bytes:
 
 
 @contextlib.contextmanager
-def named_rightly(links: Path, folder: Path) -> Iterator[None]:
+def original_paths_in_errors(links: Path, folder: Path) -> Iterator[None]:
     """Make errors name the original file instead of the link."""
     try:
         yield

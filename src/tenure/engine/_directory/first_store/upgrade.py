@@ -186,9 +186,11 @@ def outcome(translation: Translation) -> dict[str, Any]:
     }
 
 
-def described(about: dict[str, Any], kept: Path | None) -> Upgraded:
+def described(summary: dict[str, Any], kept: Path | None) -> Upgraded:
     """Build an `Upgraded` from the summary that `outcome` returned."""
-    return Upgraded(uuid.UUID(about["cluster_id"]), about["member_id"], about["last_index"], about["keys"], kept)
+    return Upgraded(
+        uuid.UUID(summary["cluster_id"]), summary["member_id"], summary["last_index"], summary["keys"], kept
+    )
 
 
 # ------------------------------------------------------------------------------------------------------------- building
