@@ -10,7 +10,7 @@ from tests.harness.local_cluster import LocalCluster
 
 from tenure.coordinator import Coordinator, ShardedCoordinator
 from tenure.coordinator.sharded import slot_of
-from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, SpansGroups, Timeout
+from tenure.errors import Closed, InvalidArgument, NotLeader, OutcomeUnknown, SpansGroups, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -204,6 +204,13 @@ def test_one_fence_a_group(sharded: ShardedCoordinator) -> None:
     assert set(found) == set(sharded.groups)
     for group, index in found.items():
         assert index <= group.lease_read()
+
+
+def test_followers_forward_writes_unless_that_is_turned_off() -> None:
+    with LocalCluster(2) as cluster:
+        assert ShardedCoordinator.over(cluster.engines[2]).kv.increment("visits") == 1
+        with pytest.raises(NotLeader):
+            ShardedCoordinator.over(cluster.engines[2], forward=False).kv.increment("visits")
 
 
 def test_a_group_without_a_majority_touches_no_other() -> None:

@@ -359,6 +359,24 @@ def test_a_state_older_than_max_age_is_not_read(clusters, read):
         read(follower, accounts, max_age=SHORT_S, timeout=SHORT_S)
 
 
+def test_max_age_allows_for_a_slow_clock(clusters, read, monkeypatch):
+    """A clock may be slow by an eighth, so seven hours on it may be eight."""
+    cluster = clusters(2, machine=Ledger)
+    follower = Coordinator(cluster.engines[2])
+    follower.dispatch(b"add a 1")
+    follower.linearizable_read()
+    fresh_ns = wait_until(lambda: follower.engine._core.applied.fresh_ns)
+    cluster.kill(1)
+
+    def read_after(hours):
+        monkeypatch.setattr(guarded_machine, "now_ns", lambda: fresh_ns + round(hours * 3600e9))
+        return read(follower, accounts, max_age=timedelta(hours=8), timeout=SHORT_S)
+
+    assert wait_until(lambda: read_after(6.9), ignoring=Timeout) == {"a": 1}
+    with pytest.raises(Timeout, match="quorum"):
+        read_after(7.1)
+
+
 def test_without_leases_every_read_asks(clusters, read):
     engine = clusters(1, machine=Ledger, config=dataclasses.replace(STABLE, reads="read_index")).engines[1]
     before = quorum_reads(engine)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import threading
 import time
@@ -9,13 +10,20 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import replace
 
 import pytest
+from tests.harness.forms import both_forms
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.message_tap import MessageTap
 from tests.harness.network import Network
 from tests.harness.speed import took_less
-from tests.harness.timing import NO_ELECTIONS, STABLE
-from tests.harness.waiting import HANG_S
+from tests.harness.timing import FAILOVER, NO_ELECTIONS, STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.engine._runtime.outcome import Code
+from tenure.engine._runtime.submissions import Submissions
+from tenure.engine.protocol import healthy
 from tenure.errors import Closed, Timeout
+
+from .dictionary import Dictionary
 
 LIMIT_S = 2.0
 ATTEMPT_S = 1.5  # an election timeout: after that, a read is put again
@@ -65,6 +73,26 @@ def test_a_read_that_was_lost_with_a_connection_waits_for_no_election_timeout(cl
         network.drop(link)
         network.heal()
         assert reading.result() >= written
+
+
+@both_forms
+@pytest.mark.parametrize("timeout", [2 * HANG_S, math.inf])
+def test_a_read_is_sent_again_after_an_attempt_has_timed_out(monkeypatch, form, timeout):
+    """Only the calls get a short election timeout, which limits an attempt. The host's own timers cannot help."""
+    monkeypatch.setattr("tenure.engine.native.Submissions", lambda *given: Submissions(*given[:-1], FAILOVER))
+    with (
+        ThreadPoolExecutor(1) as pool,
+        Network() as network,
+        LocalCluster(2, machine=Dictionary, config=NO_ELECTIONS, network=network) as cluster,
+    ):
+        follower, tap = cluster.engines[2], MessageTap(network.directions[2, 1])
+        wait_until(lambda: healthy(follower), "the follower has finished the read that it makes at its start")
+        written = cluster.engines[1].propose(b"a=1").index
+        tap.holds.add("MsgReadIndex")
+        reading = pool.submit(form(follower).linearizable_read, timeout=timeout)
+        wait_until(lambda: tap.held, "the first request is lost")
+        tap.holds.clear()
+        assert reading.result(HANG_S) >= written
 
 
 def test_a_read_without_a_leader_is_confirmed_once_there_is_one(clusters):

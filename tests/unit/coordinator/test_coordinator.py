@@ -6,14 +6,25 @@ import asyncio
 import threading
 import types
 from datetime import timedelta
+from unittest import mock
 
 import pytest
+from tests.harness.forms import both_forms
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.clock import now_ns
 from tenure.coordinator import Coordinator
 from tenure.engine.protocol import Engine, LeaseProvider, LeaseReader, ProposalResult, State
-from tenure.errors import Closed, InvalidArgument, NotLeader, OutcomeUnknown, Overloaded, ProposalRefused, Timeout
+from tenure.errors import (
+    Closed,
+    InvalidArgument,
+    MemberFailed,
+    NotLeader,
+    OutcomeUnknown,
+    Overloaded,
+    ProposalRefused,
+    Timeout,
+)
 
 from .single_process import DurationEngine, LeaseKeepingEngine, SingleProcessEngine
 
@@ -396,6 +407,18 @@ def test_what_is_no_loss_of_leadership_neither_ends_nor_extends_the_lease(error)
         coordinator.dispatch(b"b")
     assert coordinator.try_lease_read() == 1
     assert 0 < coordinator.lease_remaining_ns <= remaining
+
+
+@both_forms
+@pytest.mark.parametrize("error", [MemberFailed("stopped", cause="memory"), Closed("closed")], ids=["failed", "closed"])
+def test_an_engine_that_has_stopped_ends_the_lease_although_the_callback_is_late(form, error):
+    coordinator = Coordinator(engine := DurationEngine())
+    coordinator.dispatch(b"a")
+    assert coordinator.try_lease_read() == 1
+    engine.before_commit = mock.Mock(side_effect=error)
+    with pytest.raises(type(error)):
+        form(coordinator).dispatch(b"b")
+    assert coordinator.try_lease_read() is None
 
 
 def test_a_read_that_fails_leaves_the_lease_alone():
