@@ -10,7 +10,6 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -18,13 +17,11 @@ import sysconfig
 from pathlib import Path
 
 from tests.harness.compiled_sources import compiled_modules, same_version
-from tests.harness.generated_cpp import generated_file
+from tests.harness.generated_cpp import generated_file, inline_functions_in_use
 
 ROOT = Path(__file__).resolve().parents[2]
 UNGUARDED = ROOT / "build" / "unguarded"
-HEADER = "tenure/_core/lease.hpp"
-CHECK = re.compile(r"\blease_(covers|valid)\b")  # the only functions of that header that the switch changes
-LEAF = re.compile(r'^\s*#\s*include\s+"(tenure/[^"]+)"', re.MULTILINE)
+CHECK = "_lease_covers"  # the only function that the switch changes
 
 
 def source_hash() -> str:
@@ -37,23 +34,13 @@ def source_hash() -> str:
     return digest.hexdigest()[:16]
 
 
-def headers_that_check_expiry() -> set[str]:
-    """The headers of ours that call the check, and those that include them, at any depth."""
-    texts = {str(path.relative_to(ROOT / "cython")): path.read_text() for path in (ROOT / "cython").rglob("*.hpp")}
-    found = {name for name, text in texts.items() if CHECK.search(text)} - {HEADER}
-    while more := {name for name, text in texts.items() if found.intersection(LEAF.findall(text))} - found:
-        found |= more
-    return found
-
-
 def modules_that_check_expiry() -> list[str]:
     """Names below `tenure.`, from the C++ that Cython made of them."""
-    headers = headers_that_check_expiry()
     return [
         name.removeprefix("tenure.")
         for name in compiled_modules()
         if not name.startswith("tenure._dev.")
-        and (CHECK.search(text := generated_file(name).read_text()) or headers.intersection(LEAF.findall(text)))
+        and any(function.endswith(CHECK) for function in inline_functions_in_use(generated_file(name)))
     ]
 
 

@@ -39,6 +39,9 @@ HARMLESS = frozenset(
     ]
 )
 CALL = re.compile(r"\b(_?Py[A-Z_]\w*|__Pyx_\w+)\s*\(")
+CYTHON_FUNCTION = re.compile(r"__pyx_f_\w+")
+INLINE = re.compile(r"^static CYTHON_INLINE [^(\n]*(__pyx_f_\w+)\(", re.MULTILINE)
+INLINE_DEFINITION = re.compile(INLINE.pattern + r"[^\n;]*\{\n.*?^\}", re.MULTILINE | re.DOTALL)
 COMMENT_OR_STRING = re.compile(r'/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"', re.DOTALL)
 
 
@@ -62,14 +65,37 @@ def function_body(path: Path, name: str) -> str:
     `name` is the name in the Cython source: of a `def` function or `Class.method` (its implementation `__pyx_pf_`, not
     the argument parser), or of a `cdef` function (`__pyx_f_`).
     """
-    text = code_of(path)
     *classes, function = name.split(".")
     parts = path.with_suffix("").parts
     module = parts[len(parts) - 1 - parts[::-1].index("tenure") :]
     # Cython mangles a name as length and text of each package and class, with a running number before a method's name
     mangled = "".join(f"{len(part)}{part}_" for part in (*module, *classes))
+    return _definition(path, rf"__pyx_(?:pf|f)_{mangled}\d*{re.escape(function)}")
+
+
+def inline_callees(path: Path, body: str) -> dict[str, str]:
+    """The bodies of the inline Cython functions that `body` calls, at any depth, by their mangled names."""
+    inline = set(INLINE.findall(code_of(path)))
+    callees: dict[str, str] = {}
+    unread = [body]
+    while unread:
+        for name in inline.intersection(CYTHON_FUNCTION.findall(unread.pop())) - callees.keys():
+            callees[name] = _definition(path, name)
+            unread.append(callees[name])
+    return callees
+
+
+def inline_functions_in_use(path: Path) -> set[str]:
+    """The mangled names of the inline functions that a module uses. It also defines all others of its `.pxd` files."""
+    other_code = INLINE.sub("", INLINE_DEFINITION.sub("", code_of(path)))
+    return set(inline_callees(path, other_code))
+
+
+def _definition(path: Path, name: str) -> str:
+    """The body of the one C++ function whose name matches this regular expression."""
+    text = code_of(path)
     bodies = []
-    for head in re.finditer(rf"__pyx_(?:pf|f)_{mangled}\d*{re.escape(function)}\s*\(", text):
+    for head in re.finditer(rf"{name}\s*\(", text):
         if not text.startswith("static ", text.rfind("\n", 0, head.start()) + 1):
             continue  # a call
         parameters_end = _matching(text, head.end() - 1, "()")

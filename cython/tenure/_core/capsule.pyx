@@ -2,7 +2,7 @@
 
 It is filled at import and constant afterwards, so any thread may use it until the process exits.
 
-A *fence* is the check of the lease before a read from local memory (fence.hpp). A *read handle* is what a C caller holds to
+A *fence* is the check of the lease before a read from local memory (fence.pxd). A *read handle* is what a C caller holds to
 make that check (read_source.hpp).
 """
 

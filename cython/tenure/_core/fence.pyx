@@ -1,6 +1,7 @@
 """`Fence`: the check before a local read, for Python.
 
-Any thread. It keeps the GIL on purpose: the check costs less than handing the GIL over would.
+`fence.pxd` has the check itself. Any thread may call these wrappers. They keep the GIL on purpose, because the check costs
+less than releasing it.
 
 A *lease* is the leader's right to answer reads from its own memory until an expiry. A *grant* is a lease that the leader
 gives to a follower (_raft/granting.pyx).
@@ -17,7 +18,7 @@ cdef class Fence:
     def __cinit__(self, Lease lease not None, AppliedIndex applied not None, Lease grant=None):
         self.handle = fence_new(lease.word, lease.word if grant is None else grant.word, applied.applied)
         if self.handle == NULL:
-            raise MemoryError("no memory for a fence")
+            raise MemoryError("out of memory while creating a fence")
         self.lease = lease.word
         self.grant = self.handle.grant
         self.applied = applied.applied
@@ -86,7 +87,7 @@ cdef class FencedRead:
         is recent enough for one read; a read that begins later must call this again.
 
         Args:
-            timeout: seconds to wait for the quorum; None: the engine's default.
+            timeout: seconds to wait for the quorum, or None for the engine's default.
 
         Raises:
             Timeout: no quorum confirmed in time.

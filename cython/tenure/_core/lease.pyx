@@ -4,7 +4,7 @@ Any thread may call any method; each uses only atomic operations on the word, an
 set once, to memory that it shares with engines and fences and that lives as long as the last of them.
 
 The *lease word* is one atomic that holds the lease's expiry and its *generation*, a counter that each invalidation advances
-(lease.hpp). The *lease clock* is the monotonic clock that keeps counting during a suspend (clock.hpp).
+(lease.pxd). The *lease clock* is the monotonic clock that keeps counting during a suspend (clock.hpp).
 """
 
 cimport cython
@@ -20,7 +20,7 @@ cdef class Lease:
     def __cinit__(self):
         self.word = lease_new()
         if self.word == NULL:
-            raise MemoryError("no memory for a lease, or fork could not be guarded")
+            raise MemoryError("out of memory while creating a lease or registering its fork handlers")
 
     def __dealloc__(self):
         lease_release(self.word)
@@ -57,7 +57,7 @@ cdef class Lease:
         lease_invalidate(self.word)
 
     def close(self) -> None:
-        """End the lease for good; every later call finds generation 0 and no expiry. May be repeated."""
+        """End the lease permanently: every later call finds generation 0 and no expiry. May be called repeatedly."""
         lease_close(self.word)
 
     @property

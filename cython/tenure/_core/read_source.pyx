@@ -4,7 +4,7 @@ Any thread. A handle refers to no Python object, so it can be used and released 
 the memory of its target alive, and waits for the reads under way before it drops that memory.
 
 A *target* is what is read: a member's lease, applied index and keys (read_source.hpp). A *fence* is the check of the lease
-before a read from local memory (fence.hpp). TENURE_ASK tells a C caller that the read cannot be answered from local memory.
+before a read from local memory (fence.pxd). TENURE_ASK tells a C caller that the read cannot be answered from local memory.
 """
 
 cimport cython
@@ -30,7 +30,7 @@ cdef extern from "tenure/_core/read_source.hpp" namespace "tenure" nogil:
     void read_end(ReadCounter* counter) noexcept
 
 if not generation_open():
-    raise MemoryError("no memory to guard the C interface against forks")
+    raise MemoryError("out of memory while setting up fork detection for the C interface")
 
 
 @cython.final
@@ -47,7 +47,7 @@ cdef class ReadSource:
         cdef ReadTarget target
         self.source = source_new(<FenceHandle*>NULL if fence is None else fence.handle)
         if self.source == NULL:
-            raise MemoryError("no memory for the C interface")
+            raise MemoryError("out of memory while setting up the C interface")
         if fence is not None:
             target = self.own_target()
             source_open(self.source, &target)
@@ -85,7 +85,7 @@ cdef class ReadHandle:
     def __cinit__(self, ReadSource source not None):
         self.handle = handle_new(source.source)
         if self.handle == NULL:
-            raise MemoryError("no memory for a handle of the C interface")
+            raise MemoryError("out of memory while creating a handle for the C interface")
 
     def __dealloc__(self):
         handle_release(self.handle)
@@ -142,8 +142,8 @@ cdef int64_t lease_remaining_ns(Handle* handle) noexcept nogil:
     if counter == NULL:
         return 0
     cdef const ReadTarget* target = &handle.source.target
-    cdef int64_t now_ns = clock_now_ns(), expiry_ns = lease_expiry_ns(<LeaseWord*>target.lease)
-    cdef bint is_valid = 0 < now_ns < expiry_ns and (target.is_alive == NULL or target.is_alive(target))
+    cdef int64_t now_ns = clock_now_ns(), expiry_ns = lease_expiry_ns(target.lease)
+    cdef bint is_valid = 0 < now_ns < expiry_ns and target_is_alive(target)
     read_end(counter)
     return expiry_ns - now_ns if is_valid else 0
 

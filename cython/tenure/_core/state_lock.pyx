@@ -10,7 +10,7 @@ One compiled call takes the lock, runs the reader's function and releases the lo
 steps, so nothing leaves the lock held. The lock is reentrant: a nested read is not counted, and proceeds even if the bit is
 set.
 
-A *fence* is the check of the lease before a read from local memory (fence.hpp). A *grant* is a lease that the leader gives
+A *fence* is the check of the lease before a read from local memory (fence.pxd). A *grant* is a lease that the leader gives
 to a follower (_raft/granting.pyx).
 """
 

@@ -1,7 +1,7 @@
 # The holder's side of grants (rules 13 and 15 to 17 in docs/internals/lease-safety.md).
 #
 # A grant is a follower's lease. A host that wants grants gives the member a *lease word*: an atomic from which reader
-# threads load the grant's expiry (_core/lease.hpp). Before the host sends the messages of a Ready, it publishes the last
+# threads load the grant's expiry (_core/lease.pxd). Before the host sends the messages of a Ready, it publishes the last
 # index of the log to its readers. A reader that finds the word valid may then read a state that has everything up to that
 # index.
 #

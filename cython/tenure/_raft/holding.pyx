@@ -9,7 +9,7 @@ returns the clock reading of a report, and counts only if
 So a grant that was requested before the lease word was last cleared, or by an earlier process, extends nothing.
 
 A *grant* is a lease that the leader gives to a follower. A *lease word* is the atomic from which reader threads load the
-expiry of a lease (_core/lease.hpp). Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
+expiry of a lease (_core/lease.pxd). Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int64_t, uint64_t

@@ -24,7 +24,7 @@
 # - The promises of a majority give the leader its *lease*, the right to answer reads alone (lease_rule.pyx).
 # - A leader that has given up its lease may *release* the promises, so that a successor can be elected at once.
 # - A *grant* is a lease that the leader gives to a follower, the grant's *holder* (granting.pyx).
-# - A *lease word* is the atomic from which reader threads load the expiry of a lease (_core/lease.hpp).
+# - A *lease word* is the atomic from which reader threads load the expiry of a lease (_core/lease.pxd).
 # - Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 
 from libc.stdint cimport int32_t, int64_t, uint64_t

@@ -13,7 +13,7 @@ TEXT = (ROOT / PAGE).read_text(encoding="utf-8")
 
 def test_each_excerpt_is_in_the_file_that_the_page_names_for_it():
     files = re.findall(r"From `(\S+)`:\n\n```", TEXT)
-    assert len(files) == 3
+    assert len(files) == 4
     for name, block in zip(files, parsed(PAGE), strict=True):
         assert block.text in (SOURCES / name).read_text(encoding="utf-8"), f"line {block.line} differs from {name}"
 

@@ -4,7 +4,7 @@
 # that may change the key. A table has the index of the last such entry, by the key's hash. Several keys share a slot, so a
 # read may ask the leader needlessly. The loop's thread writes; any thread reads, also in an attached process.
 #
-# A `Cover` has the applied and the received index at the moment when a reader checked its lease or grant (_core/fence.hpp).
+# A `Cover` has the applied and the received index at the moment when a reader checked its lease or grant (_core/fence.pxd).
 # The *barrier* is the index of the last entry that must be assumed to change every key. The *group's time* is the clock
 # that all members share. A reader *pins* a state to keep it from being freed.
 

@@ -52,5 +52,5 @@ cdef void received_entry(Shared* shared, uint64_t index, const char* entry, uint
 cdef void received_publish(Shared* shared, uint64_t last, bint examined) noexcept nogil:
     if not examined:
         raise_to(&shared.barrier, last)
-    # release: pairs with the load in `cover_of` (_core/fence.hpp), whose caller then sees the slots and the barrier
+    # release: pairs with the load in `cover_of` (_core/fence.pxd), whose caller then sees the slots and the barrier
     shared.received.store(<int64_t>last, memory_order_release)
