@@ -11,9 +11,9 @@ from tests.harness.wire import Error, Wire, parse
 from .cluster import cluster
 
 ALLOWANCE_BYTES, MAX_PENDING, ELEMENTS = 10_000, 50, 1000
-SHORT = """RPUSH list a; LREM list 1 a; LSET list 0 a; LTRIM list 0 -1; LLEN list; EXPIRE list 9999; HSET hash a 1;
+SHORT = """RPUSH list a; LSET list 0 a; LTRIM list 0 -1; LLEN list; EXPIRE list 9999; HSET hash a 1;
     HDEL hash a; SADD set a; SREM set a; ZADD zset 1 a; ZREM zset a; XADD stream * a 1; XACK stream group 1-1;
-    XCLAIM stream group worker 0 1-1 JUSTID; SET text get NX; PERSIST list"""
+    XCLAIM stream group worker 0 1-1 JUSTID; SET text get NX; PERSIST list; XTRIM stream MAXLEN 9999"""
 
 
 @pytest.fixture(scope="module")
@@ -68,6 +68,27 @@ def test_a_command_that_may_return_a_large_value_uses_up_the_allowance(group, co
 def test_a_command_that_copies_a_large_value_uses_up_the_allowance(group, command):
     """The time limit of each command runs while it waits for the earlier ones."""
     check_begun_at_once(group, f"{command};" * 3, 1)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "LREM list 1 a",
+        "LINSERT list BEFORE missing a",
+        "ZREMRANGEBYSCORE zset 0 1",
+        "ZREMRANGEBYRANK zset 0 0",
+        "ZREMRANGEBYLEX zset [a [b",
+        "XGROUP DELCONSUMER stream group worker",
+    ],
+)
+def test_a_command_that_searches_a_large_collection_uses_up_the_allowance(group, command):
+    """A batch of them would hold up every other writer."""
+    check_begun_at_once(group, f"{command};" * 3, 1)
+
+
+def test_measuring_a_large_collection_uses_up_the_allowance(group):
+    """A read that follows a pending write goes to the leader with it."""
+    check_begun_at_once(group, "HDEL hash a;" + "MEMORY USAGE list SAMPLES 0;" * 3, 2)
 
 
 def test_the_number_and_size_of_requests_are_still_limited(group):
