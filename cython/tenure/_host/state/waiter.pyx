@@ -8,6 +8,9 @@ whether the operation proceeds:
     the loop     OPEN -> TAKEN        before starting the operation; TAKEN -> OPEN if the operation returns unexecuted
                  any  -> IN_DOUBT     when an operation of unknown outcome is resent
     the caller   any  -> GIVEN_UP     an OPEN operation never begins; any other has an unknown outcome for the caller
+
+Later reads may *join* a submitted read and share its outcome, but only until the loop takes it. So their confirmation is
+requested after all of them began (rule 25 in docs/internals/lease-safety.md).
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -20,6 +23,9 @@ from tenure._core.posix cimport EINTR, ETIMEDOUT, futex_wait, futex_wake_all
 
 cdef extern from "tenure/_host/state/waiter.hpp" namespace "tenure" nogil:
     void inbox_free(Inbox* inbox) noexcept
+
+cdef enum:
+    JOINING_ENDED = 1 << 30     # a value of `Waiter.joined`; the capacity of an inbox keeps the count far below it
 
 
 cdef void inbox_release(Inbox* inbox) noexcept nogil:
@@ -76,6 +82,20 @@ cdef void waiter_answer(
 cdef bint waiter_give_up(Waiter* waiter) noexcept nogil:
     # relaxed: this one word decides the race with `caller_take`, and orders no other memory
     return waiter.phase.exchange(PHASE_GIVEN_UP, memory_order_relaxed) == PHASE_OPEN
+
+
+cdef bint waiter_join(Waiter* waiter) noexcept nogil:
+    # relaxed: only a first guess, which the compare-and-swap below verifies
+    cdef uint32_t joined = waiter.joined.load(memory_order_relaxed)
+    if joined == JOINING_ENDED:
+        return False
+    # release: pairs with `waiter_end_joining`, so all that preceded the joining read happens before the host's request
+    return waiter.joined.compare_exchange_strong(joined, joined + 1, memory_order_release, memory_order_relaxed)
+
+
+cdef uint32_t waiter_end_joining(Waiter* waiter) noexcept nogil:
+    # acquire: pairs with the swap in `waiter_join`
+    return waiter.joined.exchange(JOINING_ENDED, memory_order_acquire)
 
 
 cdef const Caller* first_behind(const Caller* caller) noexcept nogil:

@@ -8,7 +8,11 @@ from tenure._host.python.completions import SubmissionHandle
 class LoopInbox:
     capacity: int
     def __init__(
-        self, loop: AbstractEventLoop, post: Callable[..., SubmissionHandle], wake_host: Callable[[], None]
+        self,
+        loop: AbstractEventLoop,
+        post: Callable[..., SubmissionHandle],
+        wake_host: Callable[[], None],
+        join_read: Callable[[SubmissionHandle], bool] | None,
     ) -> None: ...
     @property
     def loop(self) -> AbstractEventLoop: ...
