@@ -126,7 +126,7 @@ cdef class StateLock:
         if position_of(held, <void*>self) >= 0:
             return finished(function(self.machine))
         if held.count == MAX_HELD:
-            raise InvalidArgument(f"function: reads of more than {MAX_HELD} machines are nested", field="function")
+            raise InvalidArgument(f"function: cannot nest reads of more than {MAX_HELD} machines", field="function")
         if index < 0 or not self.enter(index):
             return busy
         held.locks[held.count] = <void*>self

@@ -329,6 +329,6 @@ cdef class PointReads:
         out.put(head, min(head_size, MAX_HEAD - 1))
         out.put(PyBytes_AsString(body), size)
         if not out.is_filled():
-            raise SystemError("the head of an answer was measured wrongly")
+            raise SystemError("internal error: miscalculated the size of a response header")
         self.answers += 1
         return answer

@@ -89,7 +89,7 @@ cdef class Signer:
         self.names = names
         self.joined = b";".join(names)
         if len(derived) != SHA256_BYTES:
-            raise ValueError("a key that signs has 32 bytes")
+            raise ValueError("the signing key must be 32 bytes long")
         hmac_begin(&self.derived, derived)
 
 

@@ -73,7 +73,7 @@ cdef int fill_table() except -1:
     cdef bytes name
     cdef Py_ssize_t i
     if <Py_ssize_t>sizeof(table) != len(NAMES) * <Py_ssize_t>sizeof(void*):
-        raise SystemError("the names are not those of the table")
+        raise SystemError("internal error: the OpenSSL function names do not match the function table")
     for candidate in SYSTEM_LIBRARIES:
         if library == NULL:
             name = candidate.encode()
@@ -85,6 +85,6 @@ cdef int fill_table() except -1:
         entries[i] = dlsym(library, name)
         if entries[i] == NULL:
             raise TlsUnavailable(
-                f"TLS needs OpenSSL 1.1.1 or later, and this Python's ssl module has another library (without {NAMES[i]}): "
+                f"TLS needs OpenSSL 1.1.1 or later, but this Python's ssl module uses another library (without {NAMES[i]}): "
                 "use a Python that is linked to OpenSSL")
     return 0

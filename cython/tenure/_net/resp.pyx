@@ -258,7 +258,7 @@ cdef RespState parse_argument(
         if number < 0 or number > REDIS_BULK_BYTES:
             return fail(p, b"Protocol error: invalid bulk length")
         if number > <int64_t>limits.argument_bytes:
-            return fail(p, b"Protocol error: bulk length above max_unit_bytes, the most that a request may have")
+            return fail(p, b"Protocol error: bulk length above max_unit_bytes, the maximum size of a request")
         if not authenticated and number > RESP_UNAUTHENTICATED_BYTES:
             return fail(p, b"Protocol error: unauthenticated bulk length")
         if p.at + <uint64_t>number + 2 > limits.request_bytes:

@@ -113,7 +113,7 @@ cdef SecureContext new_context(long version, long modes):
     openssl().ERR_clear_error()
     made.c = tls_context_new()
     if made.c == NULL:
-        raise MemoryError("no memory for a TLS context")
+        raise MemoryError("cannot allocate memory for a TLS context")
     made.c.context = openssl().SSL_CTX_new(openssl().TLS_method())
     if made.c.context == NULL:
         made.fail("TLS cannot be used")
@@ -137,7 +137,7 @@ def secret_context(list secrets not None) -> SecureContext:
         raise ValueError(f"1 to {TLS_MAX_SECRETS} secrets")
     for identity, key in secrets:
         if len(identity) != TLS_IDENTITY_BYTES or len(key) != TLS_KEY_BYTES:
-            raise ValueError("an identity or a key of the wrong length")
+            raise ValueError("the TLS identity or key has the wrong length")
         secret = &made.c.secrets[made.c.secrets_count]
         memcpy(secret.identity, <const char*>identity, TLS_IDENTITY_BYTES)
         memcpy(secret.key, <const char*>key, TLS_KEY_BYTES)
@@ -155,9 +155,9 @@ cdef int load_certificate(SecureContext made, str certificate, str key) except -
     if not openssl().SSL_CTX_use_certificate_chain_file(made.c.context, certificate_path):
         made.fail(f"{certificate} contains no usable certificate")
     if not openssl().SSL_CTX_use_PrivateKey_file(made.c.context, key_path, SSL_FILETYPE_PEM):
-        made.fail(f"{key} holds no key for {certificate} that can be used without a password")
+        made.fail(f"{key} contains no key for {certificate} that can be used without a password")
     if not openssl().SSL_CTX_check_private_key(made.c.context):
-        made.fail(f"{key} is not the key of {certificate}")
+        made.fail(f"the key {key} does not match the certificate {certificate}")
     return 0
 
 
@@ -167,7 +167,7 @@ def member_context(str certificate not None, str key not None, str authority not
     cdef bytes path = os.fsencode(authority)
     load_certificate(made, certificate, key)
     if not openssl().SSL_CTX_load_verify_locations(made.c.context, path, NULL):
-        made.fail(f"{authority} holds no certificate of an authority")
+        made.fail(f"{authority} contains no CA certificate")
     return made
 
 

@@ -214,7 +214,7 @@ cdef int fill_ids(uint64_t* into, int32_t* count, object ids) except -1:
     count[0] = 0
     for member in sorted(ids):
         if member == 0 or member == last or count[0] == MAX_MEMBERS:
-            raise ValueError(f"members must be different, not 0, and at most {MAX_MEMBERS}: {ids}")
+            raise ValueError(f"member ids must be distinct and nonzero, and there can be at most {MAX_MEMBERS}: {ids}")
         into[count[0]] = member
         count[0] += 1
         last = member

@@ -80,7 +80,7 @@ cdef int declare(
     row.key_step = key_step
     row.group = group
     if table.size >= INDEX_SLOTS // 2 or not table.insert(at, row):
-        raise MemoryError("no room in the table of commands")
+        raise MemoryError("the command table is full")
     index_row(at)
     return 0
 

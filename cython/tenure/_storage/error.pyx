@@ -10,9 +10,10 @@ import shlex
 from tenure import errors
 
 REMEDIES = (
-    "If the other members have a leader, start this one with an empty directory, and they bring it up to date; "
+    "If the other members have a leader, start this one with an empty directory, and it will catch up from them; "
     "it then needs all members in its settings, or --join. "
-    "Otherwise keep the directory: if they cannot get a leader, or there are none, `tenure recover` saves what is intact"
+    "Otherwise keep the directory: if there are no other members, or they cannot elect a leader, "
+    "`tenure recover` saves what is intact"
 )
 WORK_FOLDERS = frozenset({"recovered", "restoring", "upgraded"})        # where commands build a directory's new files
 
@@ -54,12 +55,12 @@ cdef object storage_exception(const StorageError* error):
             path=path, found=error.offset, supported=error.errno_value)
     if error.code == STORAGE_FOREIGN:
         return errors.ForeignCluster(
-            f"{path} belongs to another cluster, or to another member of this one: compare the name and the id",
+            f"{path} belongs to another cluster, or to another member of this one: check the cluster name and member id",
             path=path, found="another", expected="this one")
     if error.code == STORAGE_LOCKED:
         return locked_by(locking_pid(path), path)
     if error.code == STORAGE_MEMORY:
-        return MemoryError(f"no memory for the log of {path}")
+        return MemoryError(f"cannot allocate memory for the log in {path}")
     if error.detail == DETAIL_IDENTITY:
         return errors.StorageError(f"{path} is damaged; nothing was changed. {REMEDIES}", path=path)
     if error.code == STORAGE_BAD_DIRECTORY:
@@ -67,7 +68,7 @@ cdef object storage_exception(const StorageError* error):
     if error.code == STORAGE_REMOVED:
         return errors.StorageError(f"{path} was removed or moved while the log was open", path=path, errno=number)
     if error.code == STORAGE_MISUSE:
-        return errors.InvalidArgument("entries must follow each other and the log, and fit a record")
+        return errors.InvalidArgument("entries must be consecutive, continue the log, and each fit in one record")
     return errors.StorageError(f"{path}: {reason or 'storage failed'}{owner_of(path, number)}", path=path, errno=number)
 
 
@@ -90,10 +91,10 @@ cdef str finding_of(const StorageError* error):
     """What is wrong with the file of a STORAGE_CORRUPT."""
     if error.detail == DETAIL_OTHER_MACHINE:
         return (
-            "is intact, but this state machine cannot load it. Open the directory with what wrote it: a `Replicated` "
+            "is intact, but this state machine cannot load it. Open the directory with the code that wrote it: a `Replicated` "
             "class, another state machine of your own, or a newer tenure")
     if error.detail == DETAIL_NONSENSE:
-        return f"has a batch at offset {error.offset} whose checksums hold, but whose records do not fit the log"
+        return f"has a batch at offset {error.offset} whose checksums are valid, but whose records do not fit the log"
     where = f"is damaged at offset {error.offset}"
     if error.detail == DETAIL_SHORT:
         return f"{where}: the file is shorter than its header says"
@@ -158,18 +159,18 @@ def owner_of(path, number) -> str:
         owner, user = os.stat(path).st_uid, os.geteuid()
     except OSError:
         return ""
-    remedy = "check its mode" if owner == user else f"run it as that user, or `chown -R {user}` the data directory"
+    remedy = "check its permissions" if owner == user else f"run it as that user, or `chown -R {user}` the data directory"
     return f": {path} belongs to user {owner}, and this process runs as {user}: {remedy}"
 
 
 cdef object locked_by(pid, path):
     directory = os.path.dirname(path)
     if pid == os.getpid():
-        message = f"this process has {directory} open already: use what it opened there, or close that first"
+        message = f"this process has {directory} open already: reuse the open store or engine, or close it first"
     elif pid is None:
-        message = f"another process uses {directory}"
+        message = f"another process is using {directory}"
     else:
-        message = f"process {pid}{name_of(pid)} uses {directory}: stop that process, or use another directory"
+        message = f"process {pid}{name_of(pid)} is using {directory}: stop that process, or use another directory"
     return errors.DirectoryLocked(message, path=path, pid=pid)
 
 

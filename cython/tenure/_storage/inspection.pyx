@@ -185,7 +185,7 @@ cdef class LogReader:
         wal_close(self.wal)
         self.wal = <Wal*> calloc(1, sizeof(Wal))
         if self.wal == NULL:
-            raise MemoryError("no memory for a log")
+            raise MemoryError("cannot allocate memory for a log")
         self.wal.directory = self.directory
         self.wal.fd = -1
         self.wal.read_only = True

@@ -653,7 +653,7 @@ cdef class WriteAheadLog:
         cdef const char* c_path = name
         cdef const uint8_t* c_cluster = cluster_id
         if len(cluster_id) != 16:
-            raise InvalidArgument("a cluster id has 16 bytes")
+            raise InvalidArgument("the cluster id must be 16 bytes long")
         with nogil:
             self.directory = directory_open(c_path, c_cluster, host_id, sync, &error)
         if self.directory == NULL:

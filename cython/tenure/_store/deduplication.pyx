@@ -297,7 +297,7 @@ def encode_deduplicated(uint64_t session, uint64_t number, uint64_t below, bytes
     cdef char head[MAX_HEAD_BYTES]
     cdef uint32_t size = dedup_head(head, session, number, below, False)
     if size == 0:
-        raise SystemError("the header of a request was measured wrongly")
+        raise SystemError("internal error: miscalculated the size of a request header")
     return head[:size] + request
 
 

@@ -110,7 +110,7 @@ cdef class EarlierMachine(NativeMachine):
 
     cdef int check_ours(self) except -1:
         if self.is_taken():
-            raise RuntimeError("an engine runs this machine")
+            raise RuntimeError("this call is not allowed while an engine runs this machine")
         return 0
 
     def apply(self, bytes command not None) -> bytes:
@@ -131,7 +131,7 @@ cdef class EarlierMachine(NativeMachine):
     def begin_dump(self) -> None:
         """Open a dump of the current state, for `read_dump`."""
         if self.dumped is not None:
-            raise RuntimeError("a dump is open")
+            raise RuntimeError("a dump is already open")
         self.dumped = self.dump()
         self.dumped_to = 0
 
@@ -157,14 +157,14 @@ cdef class EarlierMachine(NativeMachine):
         self.check_ours()
         dump = self.machine.dump_begin(self.machine.self)
         if dump == NULL:
-            raise MemoryError("no memory for a dump")
+            raise MemoryError("cannot allocate memory for a dump")
         memset(&out, 0, sizeof(out))
         try:
             with nogil:
                 while code == MACHINE_OK:
                     code = self.machine.dump_read(dump, &out, FIRST_STORE_CHUNK_BYTES)
             if code != MACHINE_END:
-                raise MemoryError("no memory for a dump")
+                raise MemoryError("cannot allocate memory for a dump")
             return PyBytes_FromStringAndSize(out.data, out.size)
         finally:
             out.release()
@@ -180,7 +180,7 @@ cdef class EarlierMachine(NativeMachine):
         self.check_ours()
         load = self.machine.load_begin(self.machine.self)
         if load == NULL:
-            raise MemoryError("no memory for a store")
+            raise MemoryError("cannot allocate memory for a store")
         try:
             for piece in pieces:
                 code = self.machine.load_feed(load, <bytes?>piece, len(piece))
@@ -193,12 +193,12 @@ cdef class EarlierMachine(NativeMachine):
             if code == MACHINE_MALFORMED:
                 raise ValueError("the dump is incomplete or damaged")
             if code == MACHINE_NO_MEMORY:
-                raise MemoryError("no memory for a store")
+                raise MemoryError("cannot allocate memory for a store")
         finally:
             self.machine.load_close(load)
 
 
 cdef bint is_settled(int basis, object wall_ms) except -1:
     if not 0 <= basis <= SETTLED:
-        raise ValueError("no basis of a read")
+        raise ValueError("invalid basis for a read")
     return basis == SETTLED or wall_ms is not None

@@ -114,7 +114,7 @@ cdef class HostDriver:
             code = self.machine.evaluation.evaluate(
                 self.machine.self, 1, request, <uint32_t>len(request), wall_ms if wall_ms else clock_wall_ms(), &answer)
             if code != EVALUATION_DONE:
-                raise ValueError(f"evaluating ended with {code}")
+                raise ValueError(f"evaluating the request failed with code {code}")
             return answer.data[:answer.size]
         finally:
             answer.release()
@@ -132,7 +132,7 @@ cdef class HostDriver:
             if code == EVALUATION_TOO_LARGE:
                 raise TooLarge("the request changes too much", size_bytes=len(request), limit_bytes=self.max_value_bytes)
             if code != EVALUATION_DONE and code != EVALUATION_BLOCKED:
-                raise ValueError(f"evaluating ended with {code}")
+                raise ValueError(f"evaluating the request failed with code {code}")
             return answer.data[:answer.size] if code == EVALUATION_DONE else None
         finally:
             answer.release()
@@ -160,12 +160,12 @@ cdef class HostDriver:
         cdef Blob* entry = self.machine.evaluation.entry(self.machine.self, &failed)
         if entry == NULL:
             if failed:
-                raise MemoryError("no memory for an entry")
+                raise MemoryError("cannot allocate memory for an entry")
             return False
         self.under_way.append(PyBytes_FromStringAndSize(entry.bytes(), entry.size))
         blob_release(entry)
         if not self.machine.evaluation.logged(self.machine.self, self.index + <uint64_t>len(self.under_way)):
-            raise MemoryError("no memory for an entry")
+            raise MemoryError("cannot allocate memory for an entry")
         return True
 
     def receive(self, AppliedIndex applied not None, *, bint examined=True) -> None:

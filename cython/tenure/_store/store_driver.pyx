@@ -61,7 +61,7 @@ cdef class StoreDriver:
     def __cinit__(self, *, uint64_t limit=0):
         self.store = store_new(limit)
         if self.store == NULL:
-            raise MemoryError("no memory for a store")
+            raise MemoryError("cannot allocate memory for a store")
 
     def __dealloc__(self):
         store_release(self.store)

@@ -55,7 +55,7 @@ def test_a_parent_directory_that_cannot_be_synced_is_a_warning(tmp_path, caplog)
         with open_alone(tmp_path / "1", free_addresses([1])[1]) as engine:
             engine.wait_for_leader()
             assert engine.propose(encode((b"SET", b"k", b"v"))).index
-        assert f"the name of {tmp_path / '1'} could not be synced" in caplog.text
+        assert f"the entry for {tmp_path / '1'} could not be synced" in caplog.text
         file_faults.configure("fail_sync=1:EIO")
         with pytest.raises(errors.StorageError):
             open_alone(tmp_path / "2", free_addresses([1])[1])

@@ -156,7 +156,7 @@ def test_the_member_wakes_only_the_processes_that_watch_a_changed_key(member):
 
 
 def test_only_an_unused_machine_is_exported_and_only_a_running_member_admits(member):
-    with pytest.raises(ValueError, match="before a host"):
+    with pytest.raises(ValueError, match="before it is passed to a host"):
         Exporter(member.machine)
     member.close()
     with pytest.raises(Closed):

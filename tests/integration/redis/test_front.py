@@ -179,7 +179,7 @@ def test_a_command_that_fits_no_entry_is_refused(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         reply = wire.call("MSET", "big", b"x" * 20_000_000, "bigger", b"x" * 20_000_000)
         assert isinstance(reply, Error)
-        assert b"larger than an entry" in bytes(reply)
+        assert b"larger than the maximum size of a log entry" in bytes(reply)
         assert wire.call("PING") == Status(b"PONG")
 
 

@@ -143,7 +143,7 @@ def test_programs_that_make_sure_of_a_setting_are_content(one: Member) -> None:
     with client_at(one.port) as client:
         assert client.config_set("save", "")
         assert client.config_set("appendonly", "yes", "maxmemory-policy", "noeviction", "notify-keyspace-events", "")
-        with pytest.raises(redis.ResponseError, match="where the member is started"):
+        with pytest.raises(redis.ResponseError, match="in the member's startup settings"):
             client.config_set("maxclients", "100")
         with pytest.raises(redis.ResponseError, match="config file"):
             client.config_rewrite()

@@ -110,7 +110,7 @@ def test_a_connection_has_a_limited_number_of_waits_and_gets_beats(one):
         wire.send(b"".join(encode("TENURE.QUEUE", tag, take(b"a", tag)) for tag in range(1, 1026)))
         replies = [news(wire) for _ in range(1025)]
         assert replies[:-1] == [OK] * 1024
-        assert replies[-1].startswith(b"TRYAGAIN this connection has too many waits")
+        assert replies[-1].startswith(b"TRYAGAIN this connection has too many pending waits")
         assert wire.reply() == BEAT
 
 

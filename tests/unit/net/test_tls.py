@@ -223,11 +223,11 @@ def test_files_that_are_no_certificates_are_named(tmp_path) -> None:
     rubbish.write_text("no certificate")
     with pytest.raises(CredentialsError, match="rubbish contains no usable certificate"):
         server_context(str(rubbish), one.key)
-    with pytest.raises(CredentialsError, match="rubbish holds no key"):
+    with pytest.raises(CredentialsError, match="rubbish contains no key"):
         server_context(one.certificate, str(rubbish))
     with pytest.raises(CredentialsError, match=r"two\.key"):
         server_context(one.certificate, two.key)
-    with pytest.raises(CredentialsError, match="rubbish holds no certificate of an authority"):
+    with pytest.raises(CredentialsError, match="rubbish contains no CA certificate"):
         member_context(one.certificate, one.key, str(rubbish))
 
 

@@ -144,7 +144,7 @@ def test_a_second_process_is_refused_while_the_first_has_the_directory_open(open
 
     with open_log() as log:
         name = Path("/proc/self/comm").read_text().strip()
-        assert other_process().startswith(f"{os.getpid()} process {os.getpid()} ({name}) uses {folder}")
+        assert other_process().startswith(f"{os.getpid()} process {os.getpid()} ({name}) is using {folder}")
         with pytest.raises(errors.DirectoryLocked, match=r"this process has .* open already"):
             open_log()
         log.add(1, hard=(1, 1, 1, 1))

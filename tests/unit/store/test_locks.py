@@ -78,7 +78,7 @@ def test_the_answer_to_a_repetition_is_forgotten_after_a_day(group):
 
 
 def test_what_is_no_request_changes_nothing(group):
-    with pytest.raises(ValueError, match="has at most"):
+    with pytest.raises(ValueError, match="must be at most"):
         encode(TAKE, b"x" * 2000, 1)
     whole = encode(TAKE, b"nightly", 1, 1000)
     for damaged in (*(whole[:end] for end in range(1, len(whole))), whole + b"\0", whole[:1] + b"\x09" + whole[2:]):
@@ -94,5 +94,5 @@ def test_a_request_may_have_a_note_that_is_not_too_long(group):
     assert decode(group.host.propose(as_repetition(noted), FIRST_MS)) == group.ask(KEEP, 1) == token > 0
     assert group.ask(TAKE, 2) == 0
     for malformed in (noted[:-1], noted + b"\0", portable.encode(TAKE, b"other", 1, 1000, 0, bytes(1025))):
-        with pytest.raises(ValueError, match="evaluating ended"):
+        with pytest.raises(ValueError, match="evaluating the request failed"):
             group.host.propose(malformed, FIRST_MS)

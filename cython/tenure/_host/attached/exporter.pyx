@@ -477,7 +477,7 @@ cdef int protect(Space* space) except -1:
     """Make the store's descriptor read-only, so that only this process's mapping can write the store."""
     cdef int read_only, failure
     if space.region.fd < 0:
-        raise OSError("the store is in private memory, because memfd_create failed")
+        raise OSError("cannot share the store with other processes: memfd_create failed")
     failure = reopen(space.region.fd, O_RDONLY, &read_only)
     if failure != 0:
         if read_only >= 0:
@@ -508,10 +508,10 @@ cdef class Exporter(FrontEnd):
         cdef Words* words
         view_check(machine.view, 0)
         if machine.is_taken():
-            raise ValueError("a machine must be exported before a host takes it")
+            raise ValueError("a machine must be exported before it is passed to a host")
         protect(space)
         if not space_ready(space, size):
-            raise MemoryError("no memory to share the store")
+            raise MemoryError("cannot allocate memory to share the store")
         words = words_begin(space_take(space, size))
         # `words` and the journal are not user data, so they do not count towards the store's memory limit
         space.in_use -= space_allocated_bytes(size)
@@ -520,7 +520,7 @@ cdef class Exporter(FrontEnd):
         self.view = machine.view
         self.x = <Export*>calloc(1, sizeof(Export))
         if self.x == NULL:
-            raise MemoryError("no memory to share the store")
+            raise MemoryError("cannot allocate memory to share the store")
         self.x.references.store(1, memory_order_relaxed)           # relaxed: no other thread has `x` yet
         self.x.store = store_retain(machine.store)
         self.x.words = words
@@ -537,9 +537,9 @@ cdef class Exporter(FrontEnd):
     cdef int open(self, const HostContext* context, FrontCalls* calls) except -1:
         cdef Export* x = self.x
         if context.member.machine.self != <void*>x.store or x.is_open:
-            raise ValueError("an exporter is opened once, by the host of its machine")
+            raise ValueError("an exporter must be opened only once, by its machine's host")
         if not lease_add_dependent(context.member.raft, &x.words.lease):
-            raise MemoryError("no memory to share the lease")
+            raise MemoryError("cannot allocate memory to share the lease")
         x.member = context.member
         export_begin(x)
         x.references.fetch_add(1, memory_order_relaxed)            # relaxed: this object already holds a reference

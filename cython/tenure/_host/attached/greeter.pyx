@@ -72,7 +72,7 @@ cdef struct Greeting:
     size_t welcome_bytes
 
 if watch_forks() != 0:
-    raise MemoryError("no memory for a fork handler")
+    raise MemoryError("cannot allocate memory for a fork handler")
 
 
 cdef void greet(const Greeting* g, int connection) noexcept nogil:
@@ -143,7 +143,7 @@ cdef class Greeter:
         cdef Greeting* g = <Greeting*>calloc(1, sizeof(Greeting))
         cdef int failure
         if g == NULL:
-            raise MemoryError("no memory to accept attached processes")
+            raise MemoryError("cannot allocate memory to accept attached processes")
         g[0] = Greeting(listener, to_python, channel_listener, export, welcome, len(welcome))
         self.kept = (exporter, welcome)
         self.pid = getpid()

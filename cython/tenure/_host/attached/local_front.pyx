@@ -387,7 +387,7 @@ cdef class LocalFrontEnd(FrontEnd):
         cdef Local* local = <Local*>calloc(1, sizeof(Local))
         cdef int failure
         if local == NULL:
-            raise MemoryError("no memory for a front end")
+            raise MemoryError("cannot allocate memory for a front end")
         local.context = context[0]
         local.channel_listener = self.channel_listener
         if not watch(local, EPOLL_CTL_ADD, self.channel_listener, EPOLLIN):

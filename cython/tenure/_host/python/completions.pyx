@@ -41,7 +41,7 @@ cdef class CompletionInbox:
     def __cinit__(self):
         self.inbox = inbox_new()
         if self.inbox == NULL or not queue_open(&self.inbox.queue, INBOX) or loop_wakeup_open(&self.inbox.wakeup) != 0:
-            raise MemoryError("no memory, or no file descriptors left, for an inbox")
+            raise MemoryError("out of memory or file descriptors while creating an inbox")
         loop_wakeup_arm(&self.inbox.wakeup)
 
     def __dealloc__(self):

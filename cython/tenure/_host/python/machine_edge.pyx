@@ -176,7 +176,7 @@ cdef class MachineEdge:
         """Add what the directory has beside the log: an index that a leader has applied, and the code of one term."""
         self.core.member.python.passed = max(self.core.member.python.passed, min(passed, self.last_index))
         if fingerprint != 0 and not code_note_add(self.core.member, term, fingerprint):
-            raise MemoryError("no memory for a member")
+            raise MemoryError("cannot allocate memory for a member")
 
     # ---- taking work
 
@@ -267,7 +267,7 @@ cdef class MachineEdge:
     cdef Submission* prepare(self, int kind, uint64_t argument) except NULL:
         cdef Submission* s = <Submission*>calloc(1, sizeof(Submission))
         if s == NULL:
-            raise MemoryError("no memory for a submission")
+            raise MemoryError("cannot allocate memory for a submission")
         s.kind = kind
         s.group = self.core.member.group
         s.argument = argument
@@ -299,7 +299,7 @@ cdef class MachineEdge:
         try:
             s.results = <Applied*>calloc(len(fixed) + 1, sizeof(Applied))
             if s.results == NULL:
-                raise MemoryError("no memory for results")
+                raise MemoryError("cannot allocate memory for results")
             s.results_count = len(fixed)
             for i in range(len(fixed)):
                 refused = isinstance(fixed[i], tuple)
@@ -338,7 +338,7 @@ cdef class MachineEdge:
                 s.dump = pieces_new()
                 for piece in pieces:
                     if s.dump == NULL or not pieces_add(s.dump, PyBytes_AsString(piece), PyBytes_Size(piece)):
-                        raise MemoryError("no memory for a snapshot")
+                        raise MemoryError("cannot allocate memory for a snapshot")
         except BaseException:
             submission_free(s)
             raise

@@ -275,7 +275,7 @@ cdef class RosterView:
         memset(&out, 0, sizeof(out))
         try:
             if not roster_encode(&self.roster, &out):
-                raise MemoryError("no memory for a roster")
+                raise MemoryError("cannot allocate memory for a roster")
             return out.data[:out.size]
         finally:
             out.release()

@@ -29,17 +29,17 @@ def encode(arguments, uint32_t database=0, int32_t protocol=3) -> bytes:
     if count > ARGUMENTS_ON_STACK:
         keys = <Key*>malloc(count * sizeof(Key))
     if keys == NULL:
-        raise MemoryError("no memory for a request")
+        raise MemoryError("cannot allocate memory for a request")
     try:
         for i in range(count):
             word = <bytes?>words[i]
             keys[i].bytes = word     # `words` keeps the bytes alive
             keys[i].size = <uint32_t>len(word)
             if <size_t>keys[i].size != <size_t>len(word):
-                raise OverflowError("an argument is longer than 32 bits can say")
+                raise OverflowError("an argument must be smaller than 4 GiB")
         request = PyBytes_FromStringAndSize(NULL, request_size(database, keys, count))
         if not request_write(request, len(request), protocol, database, keys, count):
-            raise SystemError("a request was measured wrongly")
+            raise SystemError("internal error: miscalculated the size of a request")
         return request
     finally:
         if keys != few:
@@ -58,7 +58,7 @@ cdef bytes take_line(ReplyCursor* p):
             p.at += 2
             return begin[:p.at - 2 - begin]
         p.at += 1
-    raise ValueError("not a whole reply")
+    raise ValueError("the reply is incomplete")
 
 
 cdef object take_reply(ReplyCursor* p, int depth):
@@ -66,7 +66,7 @@ cdef object take_reply(ReplyCursor* p, int depth):
     cdef Py_ssize_t size
     cdef const char* begin
     if p.at == p.end or depth > DEEPEST:
-        raise ValueError("not a whole reply")
+        raise ValueError("the reply is incomplete")
     kind = p.at[0]
     p.at += 1
     line = take_line(p)
@@ -87,7 +87,7 @@ cdef object take_reply(ReplyCursor* p, int depth):
         return None
     if kind == c"$" or kind == c"=":
         if p.end - p.at < size + 2:
-            raise ValueError("not a whole reply")
+            raise ValueError("the reply is incomplete")
         begin = p.at
         p.at += size + 2
         return begin[:size] if kind == c"$" else begin[4:size]      # a verbatim string begins with "txt:"
@@ -99,7 +99,7 @@ cdef object take_reply(ReplyCursor* p, int depth):
             key = take_reply(p, depth + 1)
             found[key] = take_reply(p, depth + 1)
         return found
-    raise ValueError("not a reply")
+    raise ValueError("the reply is malformed")
 
 
 def decode(bytes reply not None) -> object:
@@ -109,7 +109,7 @@ def decode(bytes reply not None) -> object:
     p.end = p.at + len(reply)
     said = take_reply(&p, 0)
     if p.at != p.end:
-        raise ValueError("more than a reply")
+        raise ValueError("unexpected data after the reply")
     if isinstance(said, ReplyError):
         raise said
     return said

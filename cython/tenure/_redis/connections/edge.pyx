@@ -42,11 +42,11 @@ cdef int set_limits(FrontConfig* config, dict options) except -1:
     config.stranded_after_ns = given["stranded_after_ns"]
     config.stop_grace_ns = given["stop_grace_ns"]
     if config.io_threads > MAX_IO_THREADS:
-        raise ValueError(f"more than {MAX_IO_THREADS} threads for Redis clients")
+        raise ValueError(f"cannot use more than {MAX_IO_THREADS} threads for Redis clients")
     if not (
             config.max_clients and config.max_ops and config.max_ops_bytes and config.max_output_bytes
             and config.time_limit_ns > 0):
-        raise ValueError("limits of Redis clients are above 0")
+        raise ValueError("the limits for Redis clients must be above 0")
     return 0
 
 
@@ -109,7 +109,7 @@ cdef class RedisFrontEnd(FrontEnd):
             raise CoreError("network", failure, failure, f"{address.decode()}:{port}")
         for other in self.options["other_groups"]:      # no client is accepted yet
             if not self.front.other_stores.push(other.store):
-                raise MemoryError("no memory for the list of the groups")
+                raise MemoryError("cannot allocate memory for the group list")
             store_retain(other.store)
         if self.options["map"] is not None:
             self.set_map(self.options["map"])
@@ -122,7 +122,7 @@ cdef class RedisFrontEnd(FrontEnd):
             front_close(self.front)
             front_free(self.front)
             calls.self = NULL
-            raise ValueError(f"{told!r} is no address of this member")
+            raise ValueError(f"{told!r} is not a valid address for this member")
         return 0
 
     @property
@@ -144,7 +144,7 @@ cdef class RedisFrontEnd(FrontEnd):
         """Replace the map of all groups, which `cluster.pxd` describes. Any thread, once a host has opened this object."""
         cdef Blob* map = blob_new(encoded, len(encoded))
         if map == NULL:
-            raise MemoryError("no memory for the map of the groups")
+            raise MemoryError("cannot allocate memory for the group map")
         # relaxed: for a moment, a client may get CLUSTERDOWN in place of MOVED
         self.front.orders.is_replaced.store(part_of(map, MAP_REFUSAL).size != 0, memory_order_relaxed)
         self.front.orders.set_map(map)

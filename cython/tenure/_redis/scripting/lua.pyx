@@ -19,7 +19,7 @@ cdef const char* lua_missing() noexcept nogil:
 cdef int take_symbol(void* library, const char* name, void** into) except -1:
     into[0] = dlsym(library, name)
     if into[0] == NULL:
-        raise ImportError(f"{(<bytes>name).decode()} is missing there")
+        raise ImportError(f"{(<bytes>name).decode()} is missing from the Lua library")
     return 0
 
 

@@ -32,7 +32,7 @@ cdef class CopyUse:
     def __cinit__(self, tuple prefixes not None):
         cdef int i
         if len(prefixes) > MAX_PREFIXES:
-            raise ValueError(f"there are at most {MAX_PREFIXES} prefixes")
+            raise ValueError(f"at most {MAX_PREFIXES} prefixes are allowed")
         self.prefixes = prefixes
         self.use.count = <int>len(prefixes)
         for i in range(self.use.count):

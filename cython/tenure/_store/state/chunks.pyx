@@ -15,7 +15,7 @@ cdef class OfStore:
         self.pid = getpid()
 
     def __init__(self):
-        raise TypeError("ask the owner of a store for this")
+        raise TypeError("this object cannot be created directly: get it from the store's owner")
 
     def __dealloc__(self):
         if self.pid == getpid():
@@ -43,7 +43,7 @@ cdef class Chunks(OfStore):
             code = dump_read(self.dump, &out, self.goal_bytes)
         try:
             if code != DUMP_MORE and code != DUMP_END:
-                raise MemoryError("no memory for a dump")
+                raise MemoryError("cannot allocate memory for a dump")
             self.over = code == DUMP_END
             return out.data[:out.size]
         finally:
@@ -54,7 +54,7 @@ cdef Chunks chunks_of(Store* store, size_t goal_bytes):
     cdef Chunks chunks = Chunks.__new__(Chunks)
     chunks.dump = dump_new(store.versions)
     if chunks.dump == NULL:
-        raise MemoryError("no memory for a dump")
+        raise MemoryError("cannot allocate memory for a dump")
     chunks.store = store_retain(store)
     chunks.goal_bytes = goal_bytes
     return chunks
@@ -62,7 +62,7 @@ cdef Chunks chunks_of(Store* store, size_t goal_bytes):
 
 cdef int check(int code, str otherwise) except -1:
     if code == DUMP_NO_MEMORY:
-        raise MemoryError("no memory for a load")
+        raise MemoryError("cannot allocate memory to load a dump")
     if code != DUMP_MORE:
         raise ValueError(otherwise)
     return 0
@@ -87,17 +87,17 @@ cdef class Loading(OfStore):
         cdef int code
         with nogil:
             code = load_feed(self.load, data, size)
-        check(code, "not a dump")
+        check(code, "the data is not a dump")
 
     def end(self) -> None:
         """Check that the dump was complete."""
-        check(load_end(self.load), "not a whole dump")
+        check(load_end(self.load), "the dump is incomplete")
 
 
 cdef Loading loading_into(Store* store):
     cdef Loading loading = Loading.__new__(Loading)
     loading.load = load_new(store.versions)
     if loading.load == NULL:
-        raise MemoryError("no memory for a load")
+        raise MemoryError("cannot allocate memory to load a dump")
     loading.store = store_retain(store)
     return loading

@@ -84,7 +84,7 @@ cdef int64_t free_cell(AttachedReader reader) except -1:
         raise Overloaded(
             f"this process has snapshots or transactions of {HOLD_CELLS} different states open: close some", limit="snapshots")
     if not reader.free_cells.reserve(reader.cell_users.size + 1) or not reader.cell_users.push(0):
-        raise MemoryError("no memory for a snapshot")
+        raise MemoryError("cannot allocate memory for a snapshot")
     return reader.cell_users.size - 1
 
 

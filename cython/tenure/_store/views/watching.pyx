@@ -290,7 +290,7 @@ cdef class Watcher:
             if code == JOURNAL_END or (code == JOURNAL_GONE and found):
                 break
             if code == JOURNAL_NO_MEMORY:
-                raise MemoryError("no memory for what has changed")
+                raise MemoryError("cannot allocate memory for the list of changes")
             if code == JOURNAL_GONE:
                 raise Forgotten
             for i in range(self.watch.found.size):

@@ -256,7 +256,7 @@ cdef bint acl_genpass(ClientSide* s, Client* c, const Key* arguments, uint32_t c
             b"up to 4096")
     size = <uint32_t>(bits + 3) // 4
     if getrandom(bytes, sizeof(bytes), 0) != sizeof(bytes):
-        return error(&c.output, b"ERR the system has no random bytes now")
+        return error(&c.output, b"ERR could not get random bytes from the operating system")
     for i in range(size):
         letters[i] = b"0123456789abcdef"[(bytes[i // 2] >> (4 * (i % 2))) & 15]
     return emit_bulk(&c.output, letters, size)

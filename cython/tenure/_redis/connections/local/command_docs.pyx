@@ -205,7 +205,7 @@ cdef bint put_filtered(Vec[char]* out, const Key* words, uint32_t count) noexcep
             is_word(&words[1], b"module") or is_word(&words[1], b"aclcat") or is_word(&words[1], b"pattern")):
         return error(out, b"ERR syntax error")
     if words[2].size > PATTERN_BYTES:
-        return error(out, b"ERR the filter is too long: it has at most 4096 bytes")
+        return error(out, b"ERR the filter is too long: use at most 4096 bytes")
     for i in range(words[2].size):
         lower[i] = words[2].bytes[i] + 32 if c"A" <= words[2].bytes[i] <= c"Z" else words[2].bytes[i]
     cdef Key value = Key(&lower[0], words[2].size)

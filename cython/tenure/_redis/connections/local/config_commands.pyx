@@ -131,7 +131,7 @@ cdef bint set_config(ClientSide* s, Client* c, const Key* arguments, uint32_t co
         return emit_simple(&c.output, b"OK")
     return error(
         &c.output, b"ERR CONFIG SET changes only maxmemory, maxmemory-policy, evictable-databases and notify-keyspace-events; "
-        b"set everything else where the member is started")
+        b"set everything else in the member's startup settings")
 
 
 cdef void read_letters(const Front* f, char* into, size_t size) noexcept nogil:

@@ -50,7 +50,7 @@ cdef bint operate(ClientSide* s, Client* c, const Command* command, const Key* a
             if row.answer != NULL:
                 return emit_raw(&c.output, row.answer, strlen(row.answer))
             return row.run(s, c, arguments, count)
-    return error(&c.output, b"ERR this is not known here")
+    return error(&c.output, b"ERR this command is not supported")
 
 
 # ------------------------------------------------------------------------------------------------------------ durability
@@ -92,7 +92,7 @@ cdef bint last_save(ClientSide* s, Client* c, const Key* arguments, uint32_t cou
 
 
 cdef bint memory_doctor(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    return bulk_text(&c.output, b"Nothing is known to be wrong: see INFO memory and the metrics.")
+    return bulk_text(&c.output, b"No known memory problems: see INFO memory and the metrics.")
 
 
 cdef bint memory_malloc(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
@@ -135,7 +135,7 @@ cdef int add(const char* name, int arity, const char* answer, Operation run, Com
     row.answer = answer
     row.run = run
     if not rows.push(row):
-        raise MemoryError("no memory for the table of commands")
+        raise MemoryError("cannot allocate memory for the command table")
     return declare_session(
         name, SESSION_OPERATION, arity, flags | FLAG_ADMIN | FLAG_NO_SCRIPT | FLAG_DANGEROUS, group, since, summary)
 
@@ -148,7 +148,7 @@ cdef int add_open(const char* name, int arity, Operation run, CommandGroup group
     row.answer = NULL
     row.run = run
     if not rows.push(row):
-        raise MemoryError("no memory for the table of commands")
+        raise MemoryError("cannot allocate memory for the command table")
     return declare_session(name, SESSION_OPERATION, arity, FLAG_NO_SCRIPT, group, since, summary)
 
 
@@ -166,12 +166,12 @@ cdef int refuse_all(
 
 
 cdef const char* NO_CLUSTER = b"-ERR This instance has cluster support disabled\r\n"
-cdef const char* NO_ACL_FILE = b"-ERR users are kept by the group itself: there is no file to load or save\r\n"
+cdef const char* NO_ACL_FILE = b"-ERR users are stored in the replicated state: there is no file to load or save\r\n"
 cdef const char* NO_ACL_LOG = b"-ERR tenure keeps no log of refused commands\r\n"
 cdef const char* REPLICATION = (
-    b"-ERR the members replicate by themselves: see `tenure status`, `tenure members` and `tenure transfer-leader`\r\n")
+    b"-ERR replication is automatic: see `tenure status`, `tenure members` and `tenure transfer-leader`\r\n")
 cdef const char* NO_MODULES = b"-ERR modules cannot be loaded: use functions, or a state machine of your own\r\n"
-cdef const char* SEE_METRICS = b"-ERR see SLOWLOG, `tenure status`, and the metrics of the admin endpoint\r\n"
+cdef const char* SEE_METRICS = b"-ERR not supported: see SLOWLOG, `tenure status`, and the admin endpoint's metrics\r\n"
 cdef const char* NONE = b"*0\r\n"
 cdef const char* DONE = b"+OK\r\n"
 
@@ -225,8 +225,8 @@ refuse(b"debug", b"-ERR DEBUG command not allowed: tenure does not implement it\
        b"Is refused, as in a Redis server with the default settings.")
 add(b"lolwut", -1, b"$7\r\ntenure\n\r\n", NULL, GROUP_SERVER, b"5.0.0", b"Returns the version.")
 refuse(
-    b"shutdown", b"-ERR a member is stopped where it was started: by a signal, or by closing its engine\r\n", GROUP_SERVER,
+    b"shutdown", b"-ERR SHUTDOWN is not supported: stop the member with a signal, or close its engine\r\n", GROUP_SERVER,
     b"1.0.0", b"Is refused: a member is stopped where it was started.")
 refuse(
-    b"migrate", b"-ERR keys are not sent to other servers from here: copy them with DUMP and RESTORE\r\n", GROUP_GENERIC,
+    b"migrate", b"-ERR MIGRATE is not supported: copy keys with DUMP and RESTORE\r\n", GROUP_GENERIC,
     b"2.6.0", b"Is refused: copy keys with DUMP and RESTORE.")

@@ -97,7 +97,7 @@ cdef bint tagged_execute(ClientSide* s, Client* c, const Command* command, const
     if c.protocol != 3:
         return error(&c.output, b"ERR this command needs RESP3: send HELLO 3 first")
     if not resp_integer(arguments[1].bytes, arguments[1].size, &tag) or tag <= 0:
-        return error(&c.output, b"ERR a tag is a positive integer")
+        return error(&c.output, b"ERR the tag must be a positive integer")
     if command.session == SESSION_CANCEL:
         for i in range(c.tagged.size):
             if c.tagged.data[i].tag == tag:
@@ -105,7 +105,7 @@ cdef bint tagged_execute(ClientSide* s, Client* c, const Command* command, const
         return emit_simple(&c.output, b"OK")
     # Waits may use only half of `max_ops_bytes`: a client at that limit is not read, so it could not cancel them.
     if c.tagged.size >= s.front.config.max_ops or c.held_bytes >= s.front.config.max_ops_bytes // 2:
-        return error(&c.output, b"TRYAGAIN this connection has too many waits: the command was not executed")
+        return error(&c.output, b"TRYAGAIN this connection has too many pending waits: the command was not executed")
     if command.session == SESSION_QUEUE:
         return queue(s, c, tag, arguments[2])
     return poll(s, c, command, tag, arguments, count)

@@ -180,8 +180,8 @@ cdef bint list_others(
 
 cdef bint check_quorum(Vec[char]* out, const AddressTable* table) noexcept nogil:
     if table == NULL or table.usable < table.quorum:
-        return error(out, b"NOQUORUM this member reaches no majority of the members that vote")
-    return emit_simple(out, b"OK a majority of the members that vote is within reach")
+        return error(out, b"NOQUORUM this member cannot reach a majority of the voters")
+    return emit_simple(out, b"OK a majority of the voters is reachable")
 
 
 cdef bint awaits_election(ClientSide* s, Client* c, const Key* what) noexcept nogil:
@@ -235,7 +235,7 @@ cdef bint sentinel_command(ClientSide* s, Client* c, const Key* arguments, uint3
         return emit_array(out, 2) and bulk_text(out, leader.host) and bulk_number(out, leader.port)
     if is_word(what, b"master"):
         if leader == NULL:
-            return error(out, b"ERR no leader is known here now")
+            return error(out, b"ERR no leader is currently known")
         i = min(arguments[2].size, <uint32_t>(sizeof(text) - 1))
         memcpy(text, arguments[2].bytes, i)                # echo the name that the client used
         text[i] = 0
