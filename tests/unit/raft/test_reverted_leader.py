@@ -1,0 +1,45 @@
+"""A leader whose machine was reverted to a snapshot steps down when a follower acknowledges what it has forgotten."""
+
+from __future__ import annotations
+
+import pytest
+
+from tenure._dev.raft.node import Message
+
+from .test_grants import GROUP, SECOND, Group
+
+
+@pytest.mark.parametrize("has_grant", [False, True])
+def test_a_leader_that_has_forgotten_entries_steps_down_and_the_group_keeps_them(has_grant):
+    group, snapshot = Group(), Group()  # the core is deterministic, so both have the same history
+    if has_grant:
+        group.grant_to(3)
+        snapshot.grant_to(3)
+    committed = max(group.write() for _ in range(5))
+    reverted = group.leader = group.nodes[1] = snapshot.leader
+
+    index = group.write()
+    assert reverted.role == "StateFollower"
+    assert not reverted.lease.valid_at(group.now)
+    assert reverted.commit < index
+
+    group.run(5 * SECOND)
+    assert [node.failed for node in group.nodes.values()] == [None] * 3
+    assert min(node.commit for node in group.nodes.values()) > committed
+
+
+@pytest.mark.parametrize(
+    ("beyond", "terms_ago", "reject", "role"),
+    [
+        pytest.param(1, 0, False, "StateFollower", id="one unknown entry"),
+        pytest.param(0, 0, False, "StateLeader", id="the last entry"),
+        pytest.param(1, 0, True, "StateLeader", id="a rejection"),
+        pytest.param(1, 1, False, "StateLeader", id="an earlier term"),
+    ],
+)
+def test_only_an_acknowledgement_beyond_the_log_in_this_term_counts(beyond, terms_ago, reject, role):
+    group = Group()
+    leader = group.leader
+    term, index = leader.term - terms_ago, leader.last_index + beyond
+    leader.step(Message("MsgAppResp", from_=2, to=1, term=term, index=index, reject=reject, nonce=GROUP), group.now)
+    assert leader.role == role
