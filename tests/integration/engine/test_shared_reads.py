@@ -1,0 +1,198 @@
+"""Rule 25: concurrent awaited reads share a submission, and each still behaves like a read of its own."""
+
+import asyncio
+import contextlib
+import os
+from dataclasses import replace
+
+import pytest
+from tests.harness.network import Network
+from tests.harness.timing import NO_ELECTIONS
+from tests.harness.waiting import HANG_S, wait_until
+
+from tenure import errors
+from tenure.engine import State
+
+
+class CountingCore:
+    """Wraps the core of an engine, and counts the submissions that event loops post."""
+
+    def __init__(self, engine):
+        self.core, self.posts = engine._calls._core, 0
+        engine._calls._core = self
+
+    def post(self, *arguments):
+        self.posts += 1
+        return self.core.post(*arguments)
+
+    def __getattr__(self, name):
+        return getattr(self.core, name)
+
+
+@pytest.fixture
+def network():
+    with Network() as network:
+        yield network
+
+
+def cut_off_leader(clusters, network, **settings):
+    """A leader whose reads wait until the network heals."""
+    leader = clusters(3, config=replace(NO_ELECTIONS, **settings), network=network).leading_engine()
+    leader.propose(b"a=1")
+    CountingCore(leader)
+    network.cut(*network.links_of(leader.member_id))
+    return leader
+
+
+async def start_reads(engine, *timeouts):
+    reads = [asyncio.create_task(engine.aio.linearizable_read(timeout=timeout)) for timeout in timeouts]
+    await asyncio.sleep(0)
+    return reads
+
+
+async def start_shared_reads(engine, *timeouts):
+    """Start reads that share one submission. If the host takes it between two of them, start new ones."""
+    core = engine._calls._core
+    async with asyncio.timeout(HANG_S):
+        while True:
+            engine.configuration()  # the host has taken all earlier submissions
+            posts = core.posts
+            reads = await start_reads(engine, *timeouts)
+            if core.posts == posts + 1:
+                return reads
+            for read in reads:
+                read.cancel()
+
+
+@pytest.mark.parametrize("is_leader", [True, False], ids=["leader", "follower"])
+def test_a_read_does_not_join_one_that_the_host_has_taken(three, is_leader):
+    leader = three.leading_engine()
+    engine = leader if is_leader else three.following_engines()[0]
+
+    async def write_and_read():
+        # These calls block the loop, so its inbox does not learn that the earlier read has been answered.
+        engine.linearizable_read()
+        return leader.propose(b"a=1").index, await engine.aio.linearizable_read()
+
+    async def main():
+        earlier, (written, later) = await asyncio.gather(engine.aio.linearizable_read(), write_and_read())
+        assert earlier < written <= later
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("cancelled", [(), (0,), (1,), (0, 1)], ids=str)
+def test_cancelling_a_read_leaves_the_others_their_submission(clusters, network, cancelled):
+    leader = cut_off_leader(clusters, network)
+
+    async def main():
+        reads = await start_shared_reads(leader, None, None, None)
+        posts = leader._calls._core.posts
+        for position in cancelled:
+            reads[position].cancel()
+        network.heal()
+        await asyncio.wait(reads)
+        assert tuple(position for position, read in enumerate(reads) if read.cancelled()) == cancelled
+        assert {read.result() for read in reads if not read.cancelled()} == {leader.status().applied_index}
+        assert leader._calls._core.posts == posts, "no read had to be retried"
+
+    asyncio.run(main())
+
+
+def test_each_read_keeps_its_timeout(clusters, network):
+    leader = cut_off_leader(clusters, network)
+
+    async def main():
+        first, patient, last = await start_shared_reads(leader, 0.1, None, 0.05)
+        await asyncio.wait([first, last])
+        assert type(first.exception()) is type(last.exception()) is errors.Timeout
+        assert first.exception() is not last.exception()
+        assert not patient.done()
+        network.heal()
+        assert await patient == leader.status().applied_index
+
+    asyncio.run(main())
+
+
+def test_each_read_gets_its_own_error_when_the_engine_closes(clusters, network):
+    leader = cut_off_leader(clusters, network)
+
+    async def main():
+        reads = await start_shared_reads(leader, None, None, None)
+        leader.close(graceful=False)
+        failures = await asyncio.gather(*reads, return_exceptions=True)
+        assert [type(failure) for failure in set(failures)] == [errors.Closed] * 3
+
+    asyncio.run(main())
+
+
+def test_the_metrics_count_every_read(three):
+    follower = three.following_engines()[0]
+
+    def counts():
+        follower.configuration()  # the host has finished counting
+        latencies = follower._core.history()["histograms"]["quorum_read"]["counts"]
+        return [follower.status().counters["reads"], sum(latencies), follower._core.fence.read_counts()[1]]
+
+    async def main():
+        await asyncio.gather(*await start_reads(follower, *[None] * 1000))
+
+    before = counts()
+    asyncio.run(main())
+    assert counts() == [count + 1000 for count in before]
+
+
+def test_a_lowered_limit_counts_every_read(clusters, network):
+    leader = cut_off_leader(clusters, network, max_pending_reads=10)
+
+    async def main():
+        reads = await start_reads(leader, *[None] * 100)
+        leader.configuration()  # the host has taken them all
+        network.heal()
+        results = await asyncio.gather(*reads, return_exceptions=True)
+        assert [type(result) for result in results] == [int] * 10 + [errors.Overloaded] * 90
+
+    asyncio.run(main())
+
+
+@pytest.fixture
+def failed(one):
+    """A failed member. Its host answers reads without taking them, so they never stop accepting others."""
+    engine = one.engines[1]
+    with contextlib.suppress(errors.OutcomeUnknown, errors.MemberFailed):
+        engine.propose(b"!")
+    wait_until(lambda: engine.state is State.FAILED)
+    return engine
+
+
+def test_a_read_does_not_join_one_that_a_failed_member_has_answered(failed):
+    async def read_twice():
+        for _ in range(2):
+            with pytest.raises(errors.MemberFailed):
+                await failed.aio.linearizable_read(timeout=failed.config.election_timeout_s)
+
+    async def main():
+        await asyncio.gather(read_twice(), read_twice())
+
+    asyncio.run(main())
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+def test_a_forked_child_does_not_join_a_read_of_its_parent(failed):
+    async def fork_and_read():
+        loop = asyncio.get_running_loop()
+        if (child := os.fork()) == 0:
+            try:
+                asyncio._set_running_loop(loop)  # asyncio forgets it in a child, unless the fork skips Python's hooks
+                with pytest.raises(errors.ForkedProcess):
+                    failed.aio.linearizable_read().send(None)
+                os._exit(0)
+            finally:
+                os._exit(1)
+        return os.waitpid(child, 0)[1]
+
+    async def main():
+        _, status = await asyncio.gather(failed.aio.linearizable_read(), fork_and_read(), return_exceptions=True)
+        assert status == 0
+
+    asyncio.run(main())
