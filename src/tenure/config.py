@@ -160,6 +160,8 @@ class Config:
         max_uncommitted_bytes: When uncommitted log entries exceed this size, writes are refused with `Overloaded`.
             Values: at least `max_message_bytes`.
         max_pending_reads: How many reads may wait for a quorum at once. The leader refuses any more with `Overloaded`.
+            Concurrent awaited reads of one event loop can share a request, which counts once, as a batch of Redis
+            reads does. On a member where you set this below its default, each awaited read counts separately.
             Values: 1 to 2147483647.
         max_frame_bytes: The largest network frame that a member accepts from a peer. If you set `max_queued_bytes` to
             between 16 and 40 MiB, that value becomes the default for this setting. Values: at least twice

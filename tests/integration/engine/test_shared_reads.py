@@ -189,10 +189,10 @@ def test_a_forked_child_does_not_join_a_read_of_its_parent(failed):
                 os._exit(0)
             finally:
                 os._exit(1)
-        return os.waitpid(child, 0)[1]
+        return child
 
     async def main():
-        _, status = await asyncio.gather(failed.aio.linearizable_read(), fork_and_read(), return_exceptions=True)
-        assert status == 0
+        return await asyncio.gather(failed.aio.linearizable_read(), fork_and_read(), return_exceptions=True)
 
-    asyncio.run(main())
+    _, child = asyncio.run(main())
+    assert os.waitpid(child, 0)[1] == 0
