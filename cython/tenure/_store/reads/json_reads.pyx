@@ -61,14 +61,14 @@ cdef class JsonReads:
 
         Args:
             key: text or bytes.
-            default: the result for a missing key.
-            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+            default: the value to return if the key does not exist.
+            max_age: allow a result up to this many seconds old, so that it can come from local memory. By default, the
                 read sees every acknowledged write.
-            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+            timeout: seconds to wait for an answer. Defaults to the store's timeout (normally 10 s).
 
         Raises:
             InvalidArgument: the stored value is not JSON.
-            Timeout: no answer came in time, for example because the group has no leader.
+            Timeout: no answer arrived in time, for example because the group has no leader.
             TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
         """
         value = self.get_now(key, timeout, max_age)

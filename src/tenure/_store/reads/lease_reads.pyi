@@ -35,13 +35,13 @@ class LeaseReads:
 
         Args:
             key: text or bytes.
-            default: the result for a missing key.
-            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+            default: the value to return if the key does not exist.
+            max_age: allow a result up to this many seconds old, so that it can come from local memory. By default, the
                 read sees every acknowledged write.
-            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+            timeout: seconds to wait for an answer. Defaults to the store's timeout (normally 10 s).
 
         Raises:
-            Timeout: no answer came in time, for example because the group has no leader.
+            Timeout: no answer arrived in time, for example because the group has no leader.
             TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
         """
     @overload
@@ -58,10 +58,10 @@ class LeaseReads:
 
         Args:
             key: text or bytes.
-            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+            timeout: seconds to wait for an answer. Defaults to the store's timeout (normally 10 s).
 
         Raises:
-            Timeout: no answer came in time, for example because the group has no leader.
+            Timeout: no answer arrived in time, for example because the group has no leader.
             TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
         """
     def __contains__(self, key: bytes | str, /) -> bool: ...
@@ -70,13 +70,13 @@ class LeaseReads:
 
         Args:
             key: text or bytes.
-            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+            timeout: seconds to wait for an answer. Defaults to the store's timeout (normally 10 s).
 
         Returns:
             Seconds; `math.inf` if the key has no TTL; None if the key does not exist.
 
         Raises:
-            Timeout: no answer came in time, for example because the group has no leader.
+            Timeout: no answer arrived in time, for example because the group has no leader.
             TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
         """
     def _get_now(
