@@ -33,10 +33,11 @@ def test_links_lead_somewhere(page: Path) -> None:
 
 
 def test_pages_that_the_code_names_exist() -> None:
-    found = subprocess.run(["git", "grep", "-ohE", PAGE], cwd=ROOT, capture_output=True, text=True, check=False)
+    pattern = f"https://[^ )]+|{PAGE}"  # match whole URLs, so that other projects' pages can be left out
+    found = subprocess.run(["git", "grep", "-IohE", pattern], cwd=ROOT, capture_output=True, text=True, check=False)
     if found.returncode == 128:
         pytest.skip("no checkout")
-    named = set(found.stdout.split())
+    named = {name for name in found.stdout.splitlines() if not name.startswith("https://")}
     assert len(named) > 10
     assert [name for name in sorted(named) if not (ROOT / name).exists()] == []
 
