@@ -30,6 +30,13 @@ def test_a_missing_compiler_and_missing_headers_are_reported_before_translating(
     assert "apt install" not in project.build(CXX="no-such-compiler"), "nothing is left to compile"
 
 
+@pytest.mark.parametrize("option", ["-nostdinc", "-nostdinc++"])
+def test_missing_standard_headers_are_reported_before_translating(tmp_path, option):
+    printed = Project(tmp_path).build(CXX=f"g++ {option}")
+    assert "apt install g++" in printed
+    assert "translating" not in printed
+
+
 def make(folder, target, *, without_ensurepip=False):
     """What `make` prints. pip has no index here, so it gets no further than its first download."""
     for name in ("Makefile", "pyproject.toml", "setup.py"):
