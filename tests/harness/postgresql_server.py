@@ -42,7 +42,7 @@ def missing(what):
 
 
 def programs() -> Path:
-    pytest.importorskip("psycopg")
+    pytest.importorskip("psycopg", exc_type=ImportError)
     if given := os.environ.get("TENURE_POSTGRESQL"):
         return Path(given).parent
     found = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda one: int(one.parts[-3]))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 
 import pytest
 from tests.harness.postgresql_server import Server, shared_server
@@ -14,9 +13,7 @@ from tests.integration.postgresql.sites import ENDLESS_S, Site
 @pytest.fixture(autouse=True)
 def _long_time_limits():
     """A stall neither ends a connection nor lets `open` return without a copy. `monkeypatch.undo` leaves this alone."""
-    if importlib.util.find_spec("psycopg") is None:
-        yield
-        return
+    pytest.importorskip("psycopg", exc_type=ImportError)
     from tenure._postgresql import asking, session
 
     with pytest.MonkeyPatch.context() as patch:

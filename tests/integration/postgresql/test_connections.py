@@ -16,7 +16,7 @@ from tests.integration.postgresql.sites import ENDLESS_S, Site, await_timeout, c
 import tenure
 from tenure.errors import DiskFull, InvalidArgument, Refused, Unauthorized
 
-psycopg = pytest.importorskip("psycopg")
+psycopg = pytest.importorskip("psycopg", exc_type=ImportError)
 
 from tenure._postgresql import address, maintenance, session, tables  # noqa: E402
 from tenure._postgresql.errors import ServerError, Silence  # noqa: E402

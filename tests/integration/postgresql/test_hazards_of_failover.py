@@ -23,7 +23,7 @@ from tests.integration.postgresql.sites import (
 
 from tenure.errors import Conflict, Timeout
 
-pytest.importorskip("psycopg")
+pytest.importorskip("psycopg", exc_type=ImportError)
 
 from tenure._postgresql import author, copy, drafts, servers
 from tenure._store.machine import KeyValueMachine

@@ -13,7 +13,7 @@ from tests.integration.postgresql.sites import ENDLESS_S, counts
 
 from tenure.errors import OutcomeUnknown
 
-psycopg = pytest.importorskip("psycopg")
+psycopg = pytest.importorskip("psycopg", exc_type=ImportError)
 
 
 from tenure._postgresql import author, calls, maintenance, tables  # noqa: E402

@@ -12,7 +12,7 @@ from tests.integration.postgresql.sites import errors_until, is_free
 
 from tenure.errors import OutcomeUnknown
 
-pytest.importorskip("psycopg")
+pytest.importorskip("psycopg", exc_type=ImportError)
 
 from tenure._postgresql import author, clock
 

@@ -27,7 +27,7 @@ from tenure._store.driver import KINDS
 from tenure._store.machine import KeyValueMachine
 from tenure.errors import NewerFormat, OutcomeUnknown, Timeout
 
-pytest.importorskip("psycopg")
+pytest.importorskip("psycopg", exc_type=ImportError)
 
 from tenure._postgresql import calls, clock, copy, drafts, leases, rows
 

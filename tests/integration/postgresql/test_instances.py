@@ -288,7 +288,7 @@ def test_a_function_makes_each_connection(site):
     ],
 )
 def test_wrong_arguments_are_refused_before_connecting(arguments, complaint):
-    pytest.importorskip("psycopg")
+    pytest.importorskip("psycopg", exc_type=ImportError)
     with pytest.raises(InvalidArgument, match=complaint):
         tenure.open("postgresql:///app?host=/no/such/folder", **arguments)
 

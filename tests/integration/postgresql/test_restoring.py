@@ -15,7 +15,7 @@ from tests.integration.postgresql.sites import ENDLESS_S, Site, await_timeout, c
 from tenure._api.locks.admission import Attempt
 from tenure.errors import InvalidArgument, Timeout
 
-pytest.importorskip("psycopg")
+pytest.importorskip("psycopg", exc_type=ImportError)
 
 from tenure._postgresql import maintenance, tables
 

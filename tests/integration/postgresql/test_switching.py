@@ -12,7 +12,7 @@ from tests.integration.postgresql.sites import ENDLESS_S, await_timeout, connect
 
 from tenure.errors import InvalidArgument
 
-psycopg = pytest.importorskip("psycopg")
+psycopg = pytest.importorskip("psycopg", exc_type=ImportError)
 
 from tenure._postgresql import address, author, session, tables  # noqa: E402
 

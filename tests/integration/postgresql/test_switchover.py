@@ -13,7 +13,7 @@ from tests.integration.postgresql.sites import Site, connections, counts
 
 from tenure.errors import Refused
 
-pytest.importorskip("psycopg")
+pytest.importorskip("psycopg", exc_type=ImportError)
 
 from tenure._postgresql import switchover, tables
 
