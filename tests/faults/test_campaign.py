@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 from pathlib import Path
 
 import pytest
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.processes import Process
 from tests.harness.speed import fast_enough
+from tests.harness.timing import SHORT_PROMISES
+from tests.integration.docs.documents import parsed
 from tests.soak.campaign.campaign import EveryFault
 from tests.soak.campaign.checks import ExpiringKey, Holding, check_expiries, check_holdings, longest_idle_s
 from tests.soak.guests.campaign import Guests
 from tests.soak.hosts.campaign import FaultsOfHosts
 from tests.soak.links.campaign import FaultyLinks
 from tests.soak.queues.campaign import Queues
-from tests.soak.queues.libraries import WORKERS, lacking
+from tests.soak.queues.libraries import HOME, PROGRAMS, WORKERS, lacking
 from tests.soak.resets.campaign import BrokenConnections
 from tests.soak.semaphores.campaign import Semaphores
 from tests.soak.site.campaign import Site
@@ -126,3 +131,29 @@ def test_each_job_of_a_queue_runs_once_while_leaders_are_killed(tmp_path: Path, 
     print(report)
     assert not report.wrong, "\n\n".join(report.wrong)
     assert report.faults["kills"]
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.parametrize(("has_setting", "state"), [(True, "completed"), (False, "failed")])
+def test_a_bullmq_queue_needs_the_manuals_setting_to_complete_a_job_in_an_outage(
+    tmp_path: Path, has_setting: bool, state: str
+) -> None:
+    if package := lacking("bullmq"):
+        pytest.skip(f"{package} is not installed; `python -m tests.soak.queues` installs it")
+    (setting,) = parsed("docs/redis.md", "Job queues")
+    code = setting.text if has_setting else "const connection = {}"
+    environment = os.environ | {"NODE_PATH": str(HOME / "node_modules")}
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
+    with ProcessCluster(tmp_path, config=SHORT_PROMISES) as cluster:
+        follower = cluster.follower_ids()[0]
+        command = ["node", PROGRAMS / "bullmq_outage.mjs", cluster.redis_ports[follower], code]
+        with Process(command, log=tmp_path / "worker.log", env=environment, **pipes) as worker:
+            assert worker.read_line() == "running\n"
+            for id in (others := cluster.others(follower)):
+                cluster.kill(id)
+            worker.stdin.write("\n")
+            assert worker.read_line().startswith(("CLUSTERDOWN", "TRYAGAIN", "UNKNOWN"))
+            cluster.start_all(others)
+            cluster.elect(follower)
+            worker.stdin.write("\n")
+            assert worker.read_line() == f"{state}\n"
