@@ -1,4 +1,4 @@
-"""What Python uses of `load.pyx`."""
+"""The Python exports of `load.pyx`."""
 
 # ruff: noqa: F401
 from tenure._bench.compiled import LOAD_READ as READ

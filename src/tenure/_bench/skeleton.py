@@ -1,4 +1,4 @@
-"""What Python uses of `skeleton.pyx`."""
+"""The Python exports of `skeleton.pyx`."""
 
 # ruff: noqa: F401
 from tenure._bench.compiled import SKELETON_READ as READ
