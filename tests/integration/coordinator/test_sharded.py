@@ -53,6 +53,12 @@ def test_every_group_has_its_keys_and_all_are_one_store(sharded: ShardedCoordina
     assert "key/000" not in store
 
 
+def test_the_store_is_true_if_any_group_has_a_key(sharded: ShardedCoordinator) -> None:
+    assert not sharded.kv
+    sharded.kv["a"] = b""
+    assert sharded.kv
+
+
 def test_what_would_span_groups_is_refused_before_anything_happens(sharded: ShardedCoordinator) -> None:
     store = sharded.kv
     with pytest.raises(SpansGroups) as caught:

@@ -48,3 +48,10 @@ def write_until_unknown(engine, write):
     wait_until(is_unknown, "a leader takes the write", ignoring=Timeout)
     engine.configuration()  # the loop has seen all earlier calls
     assert engine.status().last_index <= before + 1, "a write that ended with Timeout was logged"
+
+
+def without_a_leader(cluster):
+    """Stop all members and restart only member 2, which then knows no leader. Returns its engine."""
+    cluster.converge()
+    cluster.stop_all(graceful=False)
+    return cluster.start(2)

@@ -65,3 +65,11 @@ def test_async_with_closes_the_coordinator(one, close_engine):
 
     asyncio.run(use())
     assert (one.engines[1].state is State.CLOSED) == close_engine
+
+
+def test_a_closed_engine_takes_no_callback(one):
+    member = Coordinator(one.engines[1])
+    one.stop(1)
+    for register in (member.on_leadership_change, member.engine.register_leader_loss_callback):
+        with pytest.raises(Closed):
+            register(print)

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 import redis
+from tests.harness.forms import both_forms
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.speed import took_less
 from tests.harness.timing import STABLE
@@ -56,6 +57,8 @@ READS = {
     "snapshot": lambda store, engine: in_snapshot(store),
     "transaction": lambda store, engine: in_transaction(store),
     "lease_read": lambda store, engine: engine.lease_read() and engine.state_machine.get(b"flag"),
+    "aio.lease_read": lambda store, engine: asyncio.run(engine.aio.lease_read()) and b"on",
+    "coordinator.aio": lambda store, engine: asyncio.run(store.coordinator.aio.lease_read()) and b"on",
     "asyncio": lambda store, engine: asyncio.run(store.aio.get("flag")),
     "redis": lambda store, engine: by_redis(engine),
 }
@@ -82,6 +85,16 @@ def test_a_grant_does_not_say_that_a_member_leads(cluster):
     leader = cluster.leading_engine()
     wait_until(lambda: leader.status().counters["grants_given"], "the leader counts it")
     assert leader.status().grant_remaining_ns == 0
+
+
+@both_forms
+def test_a_grant_can_be_released_and_the_next_read_asks_for_another(cluster, form):
+    store = cluster.followers[0]
+    await_grant(store.engine)
+    assert store.coordinator.try_lease_read() is None
+    store.engine._release_grant(HANG_S)
+    assert store.engine.status().grant_remaining_ns == 0
+    wait_until(lambda: form(store.engine).lease_read() and store.engine.status().grant_remaining_ns, "another grant")
 
 
 def test_every_member_shows_a_write_as_soon_as_it_is_acknowledged(cluster):

@@ -11,6 +11,7 @@ import threading
 import weakref
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from unittest import mock
 
 import pytest
 from tests.harness.timing import STABLE
@@ -19,6 +20,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tenure._store.machine import KeyValueMachine
 from tenure.coordinator import Coordinator
 from tenure.engine._runtime import guarded_machine
+from tenure.engine.protocol import healthy
 from tenure.errors import Closed, CommandFailed, InvalidArgument, MemberFailed, Refused, TenureError, Timeout
 
 from .ledger import GatedLedger, Ledger, PlainLedger
@@ -102,6 +104,7 @@ def test_a_read_waits_for_the_end_of_a_command(shop, pool, read):
     with stalled(shop, pool, b"pause a"):
         with pytest.raises(Timeout, match="was not free in time"):
             read(shop, accounts, timeout=timedelta(seconds=SHORT_S))
+        assert not shop.engine._guarded_machine.waiting, "commands would pause for a reader that has left"
         seen = pool.submit(read, shop, accounts)
     assert seen.result(HANG_S) == {"a": 1}
 
@@ -178,12 +181,17 @@ def test_a_reader_gets_a_turn_between_the_commands_of_a_long_batch(shop, pool):
     assert applied < 500
 
 
-@pytest.mark.parametrize("call", ["dispatch", "dispatch_once", "linearizable_read", "aio.dispatch"])
+@pytest.mark.parametrize(
+    "call",
+    ["dispatch", "dispatch_once", "linearizable_read", "aio.dispatch", "aio.dispatch_once", "aio.linearizable_read"],
+)
 def test_calls_that_wait_for_commands_raise_inside_a_read(shop, call):
     calls = {
         "dispatch": lambda _: shop.dispatch(b"add a 1"),
         "dispatch_once": lambda _: shop.dispatch_once(b"add a 1"),
         "linearizable_read": lambda _: shop.linearizable_read(),
+        "aio.dispatch_once": lambda _: asyncio.run(shop.dispatch_once_for_asyncio(b"add a 1", None)),
+        "aio.linearizable_read": lambda _: asyncio.run(shop.aio.linearizable_read()),
         "aio.dispatch": lambda _: asyncio.run(shop.aio.dispatch(b"add a 1")),
     }
     with pytest.raises(InvalidArgument, match="inside a function given to read"):
@@ -241,11 +249,12 @@ def test_a_function_that_delays_commands_is_logged_with_its_name(shop, pool, cap
     assert not [record for record in caplog.records if getattr(record, "event", "") == "slow_read"]
 
 
-def test_a_hanging_reader_does_not_keep_the_engine_from_closing(shop, pool):
+def test_a_hanging_reader_does_not_keep_the_engine_from_closing(shop, pool, read):
     with reading(shop, pool):
         answer = pool.submit(shop.dispatch, b"add a 1")
         wait_for_writer(shop)
-        waiting = pool.submit(Coordinator(shop.engine).read, accounts, timeout=float("inf"))
+        waiting = pool.submit(read, Coordinator(shop.engine), accounts, timeout=float("inf"))
+        wait_until(lambda: shop.engine._guarded_machine.waiting, "the reader asks for a turn")
         shop.close(graceful=False, timeout=HANG_S)
         assert isinstance(waiting.exception(HANG_S), Closed)
         assert isinstance(answer.exception(HANG_S), TenureError)
@@ -267,6 +276,56 @@ def test_a_machine_that_reads_itself_gets_an_error_instead_of_a_deadlock(shop):
 
     shop.engine.state_machine.on_read = on_read
     assert shop.dispatch(b"read").value == b"refused"
+
+
+def test_a_snapshot_that_reads_does_not_wait_for_its_own_thread(shop, monkeypatch):
+    """The quorum confirms an index that the machine cannot reach before the snapshot has ended."""
+    index, errors = shop.dispatch(b"add a 1").index, []
+    monkeypatch.setattr(shop.engine, "try_lease_read", lambda: None)
+    monkeypatch.setattr(shop.engine, "linearizable_read", lambda timeout: index + 100)
+
+    def snapshot():
+        try:
+            Coordinator(shop.engine).read(accounts)
+        except TenureError as error:
+            errors.append(type(error))
+        return []
+
+    shop.engine.state_machine.snapshot = snapshot
+    shop.engine.take_snapshot()
+    assert errors == [InvalidArgument]
+
+
+def test_an_engine_that_wraps_its_lease_check_sees_every_read(shop, read, monkeypatch):
+    shop.dispatch(b"add a 1")
+    monkeypatch.setattr(shop.engine, "try_lease_read", check := mock.Mock(wraps=shop.engine.try_lease_read))
+    assert (read(Coordinator(shop.engine), accounts), check.call_count) == ({"a": 1}, 1)
+
+
+class Delegating(Coordinator):
+    def read(self, function, **options):
+        return super().read(function, **options)
+
+
+@pytest.mark.parametrize("kind", [Coordinator, Delegating])
+def test_a_quorum_gets_what_is_left_of_the_timeout(clusters, read, kind, monkeypatch):
+    engine = clusters(2, machine=Ledger, config=dataclasses.replace(STABLE, call_timeout_s=7200.0)).engines[2]
+    follower, confirm = kind(engine), mock.Mock(wraps=engine.linearizable_read)
+    monkeypatch.setattr(engine, "linearizable_read", confirm)
+    monkeypatch.setattr(engine.aio, "linearizable_read", mock.AsyncMock(side_effect=confirm))
+    for timeout, limit_s in ((None, 7200), (timedelta(hours=1), 3600)):
+        assert read(follower, accounts, timeout=timeout, max_age=0) == {}
+        assert limit_s - HANG_S < confirm.call_args.kwargs["timeout"] < limit_s
+    confirm.side_effect = Timeout("no quorum")
+    wait_until(lambda: read(follower, accounts, max_age=3600) == {}, "a recent state is read", ignoring=Timeout)
+
+
+def test_a_nested_read_on_a_follower_asks_no_quorum(clusters, read):
+    follower = Coordinator(clusters(2, machine=Ledger).engines[2])
+    wait_until(lambda: healthy(follower.engine), "the follower has finished the read that it makes at its start")
+    before = quorum_reads(follower.engine)
+    assert follower.read(lambda _: read(follower, accounts)) == {}
+    assert quorum_reads(follower.engine) == before + 1
 
 
 def test_a_read_inside_apply_is_a_refusal_on_every_member_and_is_logged(clusters, caplog):

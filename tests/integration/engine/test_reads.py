@@ -90,7 +90,7 @@ def test_a_read_is_sent_again_after_an_attempt_has_timed_out(monkeypatch, form, 
         written = cluster.engines[1].propose(b"a=1").index
         tap.holds.add("MsgReadIndex")
         reading = pool.submit(form(follower).linearizable_read, timeout=timeout)
-        wait_until(lambda: tap.held, "the first request is lost")
+        wait_until(lambda: len(tap.held) >= 2, "two requests are lost")
         tap.holds.clear()
         assert reading.result(HANG_S) >= written
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import contextlib
 import math
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -12,6 +13,7 @@ import pytest
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
+from tenure.coordinator import Coordinator
 from tenure.errors import Closed, CommandFailed, InvalidArgument, MemberFailed, Timeout
 from tenure.replicated import Replicated
 
@@ -73,6 +75,26 @@ def test_a_wait_without_a_limit_ends_with_its_member(stock, wait_for, end):
             (stock if end == "member" else stock.engine).close()
         with pytest.raises(MemberFailed if end == "failure" else Closed):
             result.result(HANG_S)
+
+
+def test_a_follower_without_a_leader_can_wait_only_with_max_age(three, wait_for):
+    follower = three.replicas[2]
+    follower.call(Stock.add, "pin")
+    wait_until(lambda: follower.read(Pins()) and follower.engine._core.applied.fresh_ns)
+    three.kill(3)
+    three.kill(1)
+    assert wait_for(follower, Pins(), max_age=3600) == 1
+    with pytest.raises(Timeout, match="quorum"):
+        wait_for(follower, Pins(), timeout=0.05)
+
+
+def test_closing_a_coordinator_ends_its_waits_although_the_engine_runs(stock, wait_for, monkeypatch):
+    monkeypatch.setattr(stock, "coordinator", Coordinator(stock.engine, close_engine=False))
+    with ThreadPoolExecutor(1) as pool, contextlib.closing(stock.engine):
+        result = pool.submit(wait_for, stock, pins := Pins(), timeout=math.inf)
+        wait_until(lambda: pins.seen)
+        stock.coordinator.close()
+        assert isinstance(result.exception(HANG_S), Closed)
 
 
 def test_the_rules_of_read_hold(stock, wait_for):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import threading
 import types
 from datetime import timedelta
@@ -355,6 +356,53 @@ def test_no_lease_from_a_clock_that_cannot_be_read(monkeypatch):
     coordinator = Coordinator(engine)
     coordinator.dispatch(b"a")
     assert coordinator.try_lease_read() is None
+
+
+def test_the_lease_is_shortened_by_the_granularity_of_the_clock(monkeypatch):
+    monkeypatch.setattr("tenure.coordinator._own_lease.granularity_ns", lambda: HOUR)
+    coordinator = Coordinator(DurationEngine(3 * HOUR))
+    coordinator.dispatch(b"a")
+    assert HOUR < coordinator.lease_remaining_ns <= 2 * HOUR
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_a_call_succeeds_without_a_lease_if_leadership_ends_while_it_is_checked(is_closed):
+    coordinator = Coordinator(engine := DurationEngine())
+    following = dataclasses.replace(engine.status(), state=State.FOLLOWER)
+    engine.status = mock.Mock(return_value=following, side_effect=Closed if is_closed else None)
+    assert (coordinator.dispatch(b"a").value, coordinator.linearizable_read()) == (b"A", 1)
+    assert coordinator.try_lease_read() is None
+
+
+def test_h03_a_transfer_that_begins_just_after_a_commit_keeps_later_reads_from_starting_a_lease():
+    coordinator = Coordinator(engine := DurationEngine())
+    engine.after_commit = engine.report_loss
+    coordinator.dispatch(b"a")
+    coordinator.lease_read()
+    assert coordinator.try_lease_read() is None
+
+
+def test_h03_a_transfer_in_the_first_term_of_a_former_follower_gives_no_lease():
+    (engine := DurationEngine()).lose_leadership()
+    coordinator = Coordinator(engine)
+    engine.win_leadership()
+    engine.report_loss()
+    coordinator.lease_read()
+    assert coordinator.try_lease_read() is None
+
+
+def test_the_first_callback_for_a_loss_ends_the_lease():
+    coordinator = Coordinator(engine := DurationEngine())
+    coordinator.dispatch(b"a")
+    engine.callbacks[0]()
+    assert coordinator.try_lease_read() is None
+
+
+def test_the_applied_index_is_loaded_only_after_the_lease_was_found_valid():
+    coordinator = Coordinator(DurationEngine())
+    with mock.patch.object(DurationEngine, "applied_index", new_callable=mock.PropertyMock) as applied_index:
+        assert coordinator.try_lease_read() is None
+    applied_index.assert_not_called()
 
 
 def test_loss_of_leadership_ends_the_lease_at_once():

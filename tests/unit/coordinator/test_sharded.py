@@ -2,9 +2,17 @@
 
 from __future__ import annotations
 
+import copy
+from datetime import timedelta
+from unittest import mock
+
 import pytest
+from tests.harness.waiting import HANG_S
 
 from tenure.coordinator import Coordinator, ShardedCoordinator
+from tenure.coordinator.sharded import SLOTS, slot_of
+from tenure.engine.protocol import ProposalResult
+from tenure.errors import InvalidArgument, SpansGroups
 
 from .single_process import DurationEngine
 
@@ -23,3 +31,72 @@ def sharded():
 def test_a_lease_read_for_a_key_checks_the_group_that_owns_the_key(sharded):
     assert [sharded.lease_read_for_key(key) for key in KEYS * 2] == [0, 1, 2] * 2
     assert [group.engine.quorum_reads for group in sharded.groups] == [1, 1, 1]
+
+
+def spy(group, method):
+    setattr(group.engine, method, recorder := mock.Mock(wraps=getattr(group.engine, method)))
+    return recorder
+
+
+@pytest.mark.parametrize("number", range(3))
+def test_commands_and_reads_reach_the_owning_group_with_their_timeouts(sharded, number):
+    read, propose = (spy(sharded.groups[number], method) for method in ("linearizable_read", "propose"))
+    sharded.lease_read_for_key(KEYS[number], 1.5)
+    assert sharded.dispatch(b"x", key=KEYS[number], timeout=2.5) == ProposalResult(number + 1, 1, b"X")
+    read.assert_called_once_with(timeout=1.5)
+    propose.assert_called_once_with(b"x", timeout=2.5)
+
+
+def test_each_group_owns_an_equal_run_of_slots(sharded):
+    owners = {0: 0, 5461: 0, 5462: 1, 10922: 1, 10923: 2, 16383: 2}
+    keys = {slot_of(key): key for key in (number.to_bytes(2) for number in range(1 << 16))}
+    assert {slot: sharded.groups.index(sharded.group_of(keys[slot])) for slot in owners} == owners
+
+
+def test_keys_have_an_only_group_if_one_owns_them_all(sharded):
+    assert sharded.only_group_of(["c", b"{c}/1"]) is sharded.groups[1]
+    for keys in ([], ["c", "{c}/1", "a"]):
+        with pytest.raises(SpansGroups):
+            sharded.only_group_of(keys)
+
+
+def test_a_read_of_several_keys_asks_only_their_groups_that_have_no_lease(sharded):
+    first, _, last = sharded.groups
+    first.lease_read()
+    assert sharded.lease_read_for_keys(["a", "b", "{a}/1"]) == {first: 0, last: 2}
+    assert [group.engine.quorum_reads for group in sharded.groups] == [1, 0, 1]
+
+
+def test_leases_are_checked_before_any_quorum_is_asked(sharded):
+    first, _, last = sharded.groups
+    first.lease_read()
+    last.engine.during_read = first.engine.lose_leadership
+    assert sharded.lease_read_for_keys(["a", "b"]) == {first: 0, last: 2}
+    assert first.engine.quorum_reads == 1
+
+
+def test_the_groups_of_a_read_share_its_timeout(sharded):
+    reads = [spy(group, "linearizable_read") for group in sharded.groups]
+    sharded.lease_read_for_keys(KEYS, timedelta(hours=1))
+    first, second, third = (read.call_args.kwargs["timeout"] for read in reads)
+    assert 3600 > first > second > third > 3600 - HANG_S
+
+
+def test_close_passes_its_options_to_every_group(sharded):
+    closes = [spy(group, "close") for group in sharded.groups]
+    sharded.close(graceful=False, timeout=2.5)
+    assert [close.mock_calls for close in closes] == [[mock.call(graceful=False, timeout=2.5)]] * 3
+
+
+def test_a_with_block_closes_every_group_gracefully(sharded):
+    with sharded as entered:
+        assert entered is sharded
+    assert [group.engine.closed_with for group in sharded.groups] == [[True]] * 3
+
+
+def test_there_must_be_between_one_group_and_one_for_each_slot_without_duplicates(sharded):
+    groups = [copy.copy(sharded.groups[0]) for _ in range(SLOTS + 1)]
+    assert ShardedCoordinator(groups[:SLOTS]).group_of("a") is groups[15495]
+    for invalid in ([], groups, groups[:2] * 2):
+        with pytest.raises(InvalidArgument, match="groups"):
+            ShardedCoordinator(invalid)
