@@ -97,20 +97,28 @@ class Result:
         return "\n".join(told(self.trace))
 
 
-_CHANGE = World("two changes in a row", log=3, writes=0, changes=2, change_kinds=("remove",))
+_CHANGE = World("two membership changes in a row", log=3, writes=0, changes=2, change_kinds=("remove",))
 
 WORLDS: dict[str, World] = {
     "core": World("elections, transfers, restarts", transfers=UNLIMITED, restarts=UNLIMITED),
     "step-down": World(
-        "leaders give up, with or without a release", transfers=UNLIMITED, step_downs=True, restarts=1, writes=0, log=1
+        "leaders step down, with or without releasing promises",
+        transfers=UNLIMITED,
+        step_downs=True,
+        restarts=1,
+        writes=0,
+        log=1,
     ),
-    "terms": World("three leaderships", terms=3, log=3, writes=0, transfers=UNLIMITED),
-    "clocks": World("leases of two steps: messages and readings one step old", steps=2),
+    "terms": World("three terms", terms=3, log=3, writes=0, transfers=UNLIMITED),
+    "clocks": World("two-step leases, with messages and clock readings that are one step old", steps=2),
     "bounds": World(
-        "clocks that cannot be read, bounds not yet durable", restarts=1, unread_clocks=True, bound_unsaved=True
+        "unreadable clocks, and promise bounds that are not yet durable",
+        restarts=1,
+        unread_clocks=True,
+        bound_unsaved=True,
     ),
-    "late": World("extensions made late", transfers=UNLIMITED, late=True),
-    "reader": World("a call of the fence, step by step", reader=True),
+    "late": World("delayed lease extensions", transfers=UNLIMITED, late=True),
+    "reader": World("one lease check, step by step", reader=True),
     "pair": World(
         "one of two voters is removed", members=2, voters=2, log=3, writes=0, changes=1, change_kinds=("remove",)
     ),
@@ -119,9 +127,11 @@ WORLDS: dict[str, World] = {
     "replace": World(
         "a member leaves and comes back", log=3, writes=0, changes=2, change_kinds=("remove", "add"), restarts=0
     ),
-    "shrink": World("jointly from three voters to one", log=3, writes=0, changes=1, change_kinds=("joint-shrink",)),
+    "shrink": World(
+        "shrinking jointly from three voters to one", log=3, writes=0, changes=1, change_kinds=("joint-shrink",)
+    ),
     "grow": World(
-        "from one voter to three, jointly or one by one",
+        "growing from one voter to three, jointly or one by one",
         voters=1,
         log=3,
         writes=0,
@@ -138,13 +148,13 @@ WORLDS: dict[str, World] = {
         change_kinds=("promote",),
         slow_apply=True,
     ),
-    "grants": World("grants, elections, leaders that give up", grants=UNLIMITED, step_downs=True),
+    "grants": World("grants, elections, leaders that step down", grants=UNLIMITED, step_downs=True),
     "grants-restart": World("grants and restarts", terms=1, grants=UNLIMITED, restarts=UNLIMITED),
     "grants-bounds": World(
         "a grantor restarts, and bounds are not yet durable", log=1, writes=0, grants=1, restarts=1, bound_unsaved=True
     ),
     "grants-aside": World(
-        "a holder that no election needs",
+        "a grant holder whose vote is not needed to elect a leader",
         members=4,
         learners=1,
         log=1,
@@ -169,7 +179,7 @@ LONG_WORLDS: dict[str, World] = {
         slow_apply=True,
     ),
     "terms-long": World(
-        "three leaderships with restarts and step-downs",
+        "three terms with restarts and step-downs",
         terms=3,
         writes=0,
         transfers=UNLIMITED,
@@ -177,10 +187,10 @@ LONG_WORLDS: dict[str, World] = {
         step_downs=True,
     ),
     "terms-write-long": World(
-        "three leaderships and a write in any of them", terms=3, log=3, transfers=UNLIMITED, step_downs=True
+        "three terms, with a write in any of them", terms=3, log=3, transfers=UNLIMITED, step_downs=True
     ),
     "clocks-long": World(
-        "leases of three steps, restarts and transfers", steps=3, transfers=UNLIMITED, restarts=1, writes=0, log=1
+        "three-step leases, with restarts and transfers", steps=3, transfers=UNLIMITED, restarts=1, writes=0, log=1
     ),
     "fourth-long": World(
         "a fourth member joins, with restarts and transfers",
@@ -192,14 +202,19 @@ LONG_WORLDS: dict[str, World] = {
         transfers=1,
     ),
     "swap-long": World(
-        "jointly, a fourth member for one of three", members=4, log=3, writes=0, changes=1, change_kinds=("joint-swap",)
+        "a joint change replaces one of three members",
+        members=4,
+        log=3,
+        writes=0,
+        changes=1,
+        change_kinds=("joint-swap",),
     ),
     "removals-long": dataclasses.replace(_CHANGE, restarts=2, slow_apply=True, change_kinds=("remove", "demote")),
 }
 
 GAPS: dict[str, Gap] = {
-    "H01": Gap("a promise counts from the receipt of the reply", "core", "commit-under-lease"),
-    "H02": Gap("no deadline is compared; leadership is taken for a lease", "core", "commit-under-lease"),
+    "H01": Gap("the leader measures a promise from when the reply arrives", "core", "commit-under-lease"),
+    "H02": Gap("a leader assumes that it has a lease, without checking the expiry", "core", "commit-under-lease"),
     "H03-word": Gap("TimeoutNow is sent while the lease is valid", "core", "commit-under-lease"),
     "H03-resume": Gap("after an aborted transfer the leader continues in its term", "core", "commit-under-lease"),
     "H03-late": Gap("a release applies to any term; a late TimeoutNow is obeyed", "terms", "commit-under-lease"),
@@ -208,24 +223,26 @@ GAPS: dict[str, Gap] = {
     "H04-wiped": Gap("an emptied directory counts as one that never joined", "core", "commit-under-lease"),
     "H05": Gap("forgetting the leader also drops the promise", "core", "commit-under-lease"),
     "H06": Gap("time is counted in ticks, and a tick can be missed", "core", "commit-under-lease"),
-    "H07": Gap("a reply counts for what was asked, not for what was promised", "bounds", "commit-under-lease"),
+    "H07": Gap("the leader uses the requested duration, not the promised one", "bounds", "commit-under-lease"),
     "H08": Gap("a promise runs from a clock reading older than the message", "clocks", "commit-under-lease"),
-    "H10": Gap("a lease is as long as the promise: clock rates are not allowed for", "core", "commit-under-lease"),
-    "H11": Gap("a check serves a call that began after it", "reader", "stale-read"),
+    "H10": Gap("a lease is as long as the promise, with no margin for clock drift", "core", "commit-under-lease"),
+    "H11": Gap("a read reuses a lease check from before the read began", "reader", "stale-read"),
     "H12": Gap("a message carries a commit index that its leader has not applied", "core", "holder-behind"),
     "H13": Gap("a leader has a lease before its own first entry is applied", "core", "holder-behind"),
-    "H14": Gap("a sole voter's lease has no end, and outlives the growth to three", "grow", "commit-under-lease"),
+    "H14": Gap("a sole voter's lease never expires, even after the group grows to three", "grow", "commit-under-lease"),
     "H15": Gap("a removed leader keeps leading and counts its own acknowledgement", "pair", "commit-under-lease"),
     "H16-half": Gap("one half of a joint configuration is enough", "shrink", "commit-under-lease"),
     "H16-switch": Gap("a configuration change does not recompute the lease", "grow", "commit-under-lease"),
-    "H17-applied": Gap("a change is proposed before the former is applied", "removals", "commit-under-lease"),
-    "H17-carried": Gap("a change's append does not carry the former's commit", "removals", "commit-under-lease"),
+    "H17-applied": Gap("a change is proposed before the previous one is applied", "removals", "commit-under-lease"),
+    "H17-carried": Gap(
+        "a change is sent without announcing that the previous one is committed", "removals", "commit-under-lease"
+    ),
     "H17-campaign": Gap("a member with a committed, unapplied change campaigns", "removals", "commit-under-lease"),
     "H17-durable": Gap(
         "the commit index that came with a change is lost by a restart", "removals-restart", "commit-under-lease"
     ),
-    "H18-learner": Gap("a learner does not keep what it promised", "learner", "commit-under-lease"),
-    "H18-forget": Gap("replies of a member that has left are remembered", "replace", None),
+    "H18-learner": Gap("a learner does not keep its promise", "learner", "commit-under-lease"),
+    "H18-forget": Gap("replies from a member that has left are remembered", "replace", None),
     "H19": Gap("the role changes before the word is cleared", "core", "commit-under-lease"),
     "H20": Gap("a late extension does not compare the word's generation", "late", "commit-under-lease"),
     "H21": Gap("the applied index is loaded before the word", "reader", "stale-read"),
@@ -233,36 +250,38 @@ GAPS: dict[str, Gap] = {
     "H37": Gap("promises are released while a grant is valid", "grants-aside", "grant-behind"),
     "H38": Gap("a holder reads what it has applied, although it has received more", "grants", "grant-behind"),
     "H39": Gap("a holder accepts a grant for a reading from before its restart", "grants-restart", "grant-behind"),
-    "H41-first": Gap("a member gets a grant although it lacks what was shown", "grants", "grant-behind"),
-    "H41-applied": Gap("a member gets a grant although it lacks what is committed", "grants", "grant-behind"),
-    "H41-later": Gap("a leader commits what a holder has not received", "grants", "grant-behind"),
+    "H41-first": Gap(
+        "a member gets a grant although it lacks entries that readers have seen", "grants", "grant-behind"
+    ),
+    "H41-applied": Gap("a member gets a grant although it lacks committed entries", "grants", "grant-behind"),
+    "H41-later": Gap("a leader commits entries that a holder has not received", "grants", "grant-behind"),
     "H42-vote": Gap("a grantor votes while its grant is valid", "grants", "grant-behind"),
     "H42-bound": Gap("a grant is given before its bound is durable", "grants-bounds", "grant-behind"),
-    "H43": Gap("a grant is accepted after its end was reported", "grants", "grant-behind"),
+    "H43": Gap("a holder accepts a grant after reporting that it gave it up", "grants", "grant-behind"),
     "H44": Gap("a holder is removed, and its grant is forgotten", "grants-removal", "grant-behind"),
 }
 
 NOT_EXPRESSED: dict[str, str] = {
-    "H09": "No rule can prevent it. It looks like the clock of H06 that misses a step.",
+    "H09": "No rule can prevent it. Its effect is the same as the missed tick in H06.",
     "H10 by measurement": "Comparing clock rates takes 5 s, or many leases. The model has only the factor (1-r)/(1+r).",
-    "H22, H23": "rounds of ReadIndex hold no lease",
+    "H22, H23": "ReadIndex rounds do not involve a lease.",
     "H24": "For leases, a stored commit index matters only in H17-durable.",
-    "H25": "one group",
-    "H26, H29": "bounds on liveness; their withdrawal is the step-down with a release",
-    "H27": "there is no pre-vote, and every reply of the model is one to a stamped message of its term",
-    "H28": "two processes with one identity; an emptied directory is H04-wiped",
-    "H30": "a cached check is H11",
-    "H31": "a second copy of the word that no withdrawal reaches is H03-word",
-    "H32, H34": "how a group begins has a model of its own, `tenure.sim.founding`",
+    "H25": "The model has only one group.",
+    "H26, H29": "These concern liveness. Their lease withdrawal is modelled as a step-down that releases promises.",
+    "H27": "The model has no pre-vote, and every reply answers a stamped message from the same term.",
+    "H28": "The model never has two processes with the same identity. H04-wiped covers an emptied directory.",
+    "H30": "Caching a lease check is equivalent to H11.",
+    "H31": "A copy of the lease word that is never withdrawn is equivalent to H03-word.",
+    "H32, H34": "Founding a group has its own model, `tenure.sim.founding`.",
     "H33": "It involves two groups that never meet, and the model has one.",
     "H35": (
         "An acknowledgement that no member remembers cannot be detected. The simulator covers the case where one does."
     ),
-    "H40, H46": "bounds on liveness: for how long, and how often, commits wait for a holder",
-    "H45": "Receiving and storing are one step, and no machine rolls back.",
-    "H47": "There are no keys, and nothing expires.",
-    "H48": "as H09, for a holder",
-    "H65": "A read that its own request confirms uses no lease. The simulator covers it.",
+    "H40, H46": "These concern liveness: how long and how often commits wait for a grant holder.",
+    "H45": "The model receives and stores an entry in one step, and never rolls back a state machine.",
+    "H47": "The model has no keys or TTLs.",
+    "H48": "This is H09 for a grant holder, so no rule can prevent it.",
+    "H65": "A follower read that skips the quorum round does not involve a lease. The simulator covers it.",
 }
 
 
