@@ -1,8 +1,8 @@
 """`Monitor`: the status and metrics of one backend, for operators and for error messages.
 
 A *backend* connects a store to one Raft group, whose servers are its *members*. A *replica* is a copy of the store in
-this machine's memory. No read or write of a key depends on a monitor, and its results need not be linearizable. Any
-thread may call anything.
+this machine's memory. Reads and writes never depend on a monitor, and its results need not be linearizable. All methods
+are thread-safe.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Metric(NamedTuple):
 class Overview(NamedTuple):
     """The status that the admin page shows for a store that has no member in this process.
 
-    Every visitor of the page sees it, so it must contain no secrets.
+    Every visitor to the page can see this status, so it must contain no secrets.
 
     Attributes:
         headline: the backend's state, in a few words.
@@ -76,7 +76,7 @@ class Monitor(Generic[B]):
         return ""
 
     def notices(self) -> Mapping[str, str]:
-        """Return the messages for operators from the member that keeps the replica, by code. May block briefly."""
+        """Return operator notices from the member that holds the replica, keyed by code. May block briefly."""
         return {}
 
     def overview(self) -> Overview:
@@ -88,9 +88,9 @@ class Monitor(Generic[B]):
         return ()
 
     def read_counts(self) -> tuple[int, int] | None:
-        """Return how many reads of this process found a valid read lease, and how many did not.
+        """Return how many reads in this process found a valid read lease, and how many did not.
 
-        Returns None if the backend does not count them, or if the metrics of its member include them already.
+        Returns None if the backend does not count them, or if its member's metrics already include them.
         """
         return None
 

@@ -1,4 +1,4 @@
-"""`transaction` and `run`: the part of `KeyValue` and `AsyncKeyValue` for transactions."""
+"""The `transaction` and `run` methods of `KeyValue` and `AsyncKeyValue`."""
 
 from __future__ import annotations
 
@@ -16,23 +16,24 @@ T = TypeVar("T")
 
 
 class TransactionCalls:
-    """Provides the calls for transactions to `KeyValue`."""
+    """Adds the transaction methods to `KeyValue`."""
 
     transactions: Transactions
 
     def transaction(self, *, timeout: Duration | None = None) -> Transaction:
-        """Return a `Transaction`, for `with` or `async with`.
+        """Return a `Transaction` for use in `with` or `async with`.
 
-        Its writes take effect together at the end of the block, unless the block raises. The errors below come from the
-        block. To retry after a conflict, use `run`.
+        Its writes are committed atomically at the end of the block, unless the block raises. The errors below are
+        raised by the block, not by this call. To retry after a conflict, use `run`.
 
         Args:
-            timeout: seconds from entering the block until the commit; None: the store's default for each step.
+            timeout: seconds allowed from entering the block until the commit. By default, the store's timeout applies
+                to each step separately.
 
         Raises:
-            Conflict: another client has changed something that was read, and nothing was written.
-            Timeout: the write was not accepted in time, and has no effect.
-            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            Conflict: another client changed data that the transaction read. Nothing was written.
+            Timeout: the write was not accepted in time and had no effect.
+            OutcomeUnknown: no answer arrived, so the write may or may not take effect.
             TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
         """
         return self.transactions.begin(timeout)
@@ -40,32 +41,33 @@ class TransactionCalls:
     def run(self, function: Callable[[Transaction], T], *, timeout: Duration | None = None) -> T:
         """Run `function` as a transaction, retry it after conflicts, and return its result.
 
-        The function may be called several times, so it must have no effects except its result and its writes. If it
-        raises an exception, nothing is written, and the exception reaches the caller.
+        The function may be called several times, so it must have no side effects outside the transaction. If it raises
+        an exception, nothing is written, and the exception propagates to the caller.
 
         Args:
             function: takes the `Transaction`, and reads and writes through it.
-            timeout: seconds for all attempts; None: any number of attempts, with the store's default for each step.
+            timeout: total seconds for all attempts. By default, attempts are unlimited, and the store's timeout applies
+                to each step separately.
 
         Raises:
             InvalidArgument: `function` is a coroutine function, and the call is blocking or uses `tenure.connect`.
                 Nothing was written.
             Timeout: no attempt was committed in time, because of conflicts or an outage. Nothing was written.
-            OutcomeUnknown: no answer to the commit came, so the transaction may or may not take effect.
+            OutcomeUnknown: the commit got no answer, so the transaction may or may not take effect.
             TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
         """
         return self.transactions.run(function, timeout)
 
 
 class AsyncTransactionCalls:
-    """Provides the calls for transactions to `AsyncKeyValue`."""
+    """Adds the transaction methods to `AsyncKeyValue`."""
 
     transactions: Transactions
 
     def transaction(self, *, timeout: Duration | None = None) -> Transaction:
-        """Return a `Transaction`, for `async with`. Its reads and writes need no `await`.
+        """Return a `Transaction` for use in `async with`. Its reads and writes need no `await`.
 
-        With `tenure.connect` it raises `InvalidArgument`, since its reads would block the event loop. Use `run` there.
+        Raises `InvalidArgument` with `tenure.connect`, where reads would block the event loop; use `run` instead.
         See `KeyValue.transaction`.
         """
         return self.transactions.begin(timeout)
@@ -78,7 +80,7 @@ class AsyncTransactionCalls:
     ) -> T:
         """Run `function` as a transaction, retry it after conflicts, and return its result.
 
-        `function` may be a coroutine function, except with `tenure.connect`, where it runs in a thread. See
-        `KeyValue.run`.
+        `function` may be a coroutine function. With `tenure.connect`, it must be a plain function, and runs in a
+        thread. See `KeyValue.run`.
         """
         return await self.transactions.run_async(function, timeout)

@@ -1,4 +1,4 @@
-"""What Python uses of `capsule.pyx`."""
+"""The Python exports of `capsule.pyx`."""
 
 # ruff: noqa: F401
 from tenure._core.compiled import api

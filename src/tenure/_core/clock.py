@@ -1,4 +1,4 @@
-"""What Python uses of `clock.pyx`."""
+"""The Python exports of `clock.pyx`."""
 
 # ruff: noqa: F401
 from tenure._core.compiled import CLOCK_ID, _set_source, granularity_ns, now_ns, wall_ms

@@ -1,4 +1,4 @@
-"""What Python uses of `fence.pyx`."""
+"""The Python exports of `fence.pyx`."""
 
 # ruff: noqa: F401
 from tenure._core.compiled import ClosableFence, Fence, FencedRead

@@ -1,4 +1,4 @@
-"""What Python uses of `lease.pyx`."""
+"""The Python exports of `lease.pyx`."""
 
 # ruff: noqa: F401
 from tenure._core.compiled import Lease

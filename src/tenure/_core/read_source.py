@@ -1,4 +1,4 @@
-"""What Python uses of `read_source.pyx`."""
+"""The Python exports of `read_source.pyx`."""
 
 # ruff: noqa: F401
 from tenure._core.compiled import ReadHandle, ReadSource

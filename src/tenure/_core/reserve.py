@@ -1,4 +1,4 @@
-"""What Python uses of `reserve.pyx`."""
+"""The Python exports of `reserve.pyx`."""
 
 # ruff: noqa: F401
 from tenure._core.compiled import must_refuse

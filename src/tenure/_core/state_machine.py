@@ -1,4 +1,4 @@
-"""What Python uses of `state_machine.pyx`."""
+"""The Python exports of `state_machine.pyx`."""
 
 # ruff: noqa: F401
 from tenure._core.compiled import NativeMachine

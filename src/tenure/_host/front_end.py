@@ -1,4 +1,4 @@
-"""What Python uses of `front_end.pyx`."""
+"""The Python exports of `front_end.pyx`."""
 
 # ruff: noqa: F401
 from tenure._host.compiled import FrontEnd

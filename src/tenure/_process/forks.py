@@ -1,12 +1,12 @@
 """Per-process state, which a forked child must create again instead of using its parent's copy.
 
-A fork copies everything, at any instant: connections, the numbers of requests, locks that a thread of the parent holds,
-pools whose threads are not there. uWSGI and C extensions fork without running Python's fork hooks. So the kernel tells
-a child from its parent: by a page that it zeroes in the child, or else by the process id. Hooks only make a child
-notice sooner. Any thread; this module needs no compiled code.
+A fork can happen at any time, and copies everything: connections, request counters, locks held by other threads, and
+thread pools without their threads. uWSGI and C extensions fork without running Python's fork hooks, so forks are
+detected with a memory page that the kernel zeroes in the child, or else by comparing process ids. The hooks only make
+detection happen sooner. This module is thread-safe, and needs no compiled code.
 
-uWSGI's master also forks without the GIL. If one of its other threads has the GIL then, the worker never runs. So no
-thread of ours may outlast a call there: see `is_uwsgi_master`.
+uWSGI's master also forks without holding the GIL. If another thread holds it at that moment, the worker hangs. In the
+master, tenure must therefore leave no thread running after a call returns; see `is_uwsgi_master`.
 """
 
 from __future__ import annotations
@@ -38,17 +38,17 @@ __all__ = [
 
 T = TypeVar("T")
 
-MADV_WIPEONFORK = 18  # Linux 4.14; `mmap` has no name for it
+MADV_WIPEONFORK = 18  # Linux 4.14; `mmap` has no constant for it
 
 
 class Mark(Protocol):
-    """`mark[0]` is true only in the process that made the mark. On Linux, reading it runs no Python code."""
+    """`mark[0]` is true only in the process that created the mark. On Linux, reading it runs no Python code."""
 
     def __getitem__(self, index: int, /) -> int: ...
 
 
 class OwnsDescriptor(Protocol):
-    """A socket, or something like it."""
+    """An object that owns a file descriptor, such as a socket."""
 
     def fileno(self) -> int: ...
     def detach(self) -> int: ...
@@ -58,7 +58,7 @@ NOWHERE: Mark = b"\0"
 
 
 class PidMark:
-    """The mark for systems that cannot wipe a page."""
+    """A `Mark` that compares process ids, for systems without `MADV_WIPEONFORK`."""
 
     def __init__(self) -> None:
         self._pid = os.getpid()
@@ -73,7 +73,7 @@ def new_mark() -> Mark:
             page = mmap.mmap(-1, mmap.PAGESIZE, flags=mmap.MAP_PRIVATE)
             page.madvise(MADV_WIPEONFORK)
             try:
-                page.madvise(-1)  # an emulator that accepts this advice ignores the other one, too
+                page.madvise(-1)  # an emulator that accepts invalid advice also ignores MADV_WIPEONFORK
             except OSError:
                 page[0] = 1
                 return memoryview(page)
@@ -82,26 +82,26 @@ def new_mark() -> Mark:
 
 def file_behind(number: int) -> tuple[int, int] | None:
     try:
-        found = os.fstat(number)
+        status = os.fstat(number)
     except OSError as error:
         if is_from_signal_handler(error):
             raise
         return None
-    return found.st_dev, found.st_ino
+    return status.st_dev, status.st_ino
 
 
 def close_copy(owner: OwnsDescriptor, is_intact: bool) -> None:
-    number = owner.detach()  # it takes no lock, and sends nothing
-    if number >= 0 and is_intact:
-        os.close(number)
+    descriptor = owner.detach()  # `detach` takes no lock, and sends nothing
+    if descriptor >= 0 and is_intact:
+        os.close(descriptor)
 
 
 class Process:
     """Identifies one process. Its parent and its children have different instances.
 
     Attributes:
-        here: `here[0]` says whether the code runs in this process.
-        making: held while a `PerProcess` makes its value.
+        here: `here[0]` is true only when read in this process.
+        making: held while a `PerProcess` creates its value.
     """
 
     def __init__(self) -> None:
@@ -118,15 +118,15 @@ class Process:
         """Have each child call `let_go(owner, is_intact)`, if `owner` still exists.
 
         A child that notices the fork late may have closed all descriptors and opened others, as a daemon does.
-        `is_intact` says whether the descriptor `number` is still the same file.
+        `is_intact` says whether the descriptor `number` still refers to the same file.
         """
         if hasattr(os, "fork"):
             self._owners[owner] = (number, file_behind(number), let_go)
 
     def _child(self) -> Process:
-        """Return the process that follows this one. All threads get the same, without a lock that a fork could copy."""
-        child = self._next.setdefault(None, made := Process())
-        if child is made:
+        """Return the forked child's `Process`, the same for all threads. Lock-free, as a fork can copy a held lock."""
+        child = self._next.setdefault(None, candidate := Process())
+        if child is candidate:
             for reference in self._owners.keyrefs():
                 if (owner := reference()) is not None:
                     number, file, let_go = self._owners.pop(owner)
@@ -136,7 +136,7 @@ class Process:
 
 
 latest = Process()  # this process, or an ancestor if the fork has not been noticed yet
-postponed: list[Callable[[], object]] = []  # by uWSGI's master, for its workers
+postponed: list[Callable[[], object]] = []  # calls that uWSGI's master has deferred to its workers
 
 
 def notice_fork() -> Process:
@@ -148,7 +148,7 @@ def notice_fork() -> Process:
 
 
 def this_process() -> Process:
-    """The process that this code runs in."""
+    """Return the `Process` for the current process."""
     process = notice_fork()
     if postponed and sys.modules["uwsgi"].worker_id():
         start_postponed()
@@ -160,7 +160,7 @@ if hasattr(os, "register_at_fork"):
 
 
 class PerProcess(Generic[T]):
-    """A value that each process creates on first use. Any thread."""
+    """A value that each process creates on first use. Thread-safe."""
 
     def __init__(self, make: Callable[[], T]) -> None:
         self._make = make
@@ -168,24 +168,24 @@ class PerProcess(Generic[T]):
 
     def get(self) -> T:
         """Return this process's value."""
-        made = self._made
-        if made is None or not made[0][0] or postponed:
-            made = under_lock(this_process().making, self._make_once)
-        return made[1]
+        entry = self._made
+        if entry is None or not entry[0][0] or postponed:
+            entry = under_lock(this_process().making, self._make_once)
+        return entry[1]
 
     def _make_once(self) -> tuple[Mark, T]:
-        made = self._made
-        if made is None or not made[0][0]:
+        entry = self._made
+        if entry is None or not entry[0][0]:
             fresh = (notice_fork().here, self._make())
-            made = self._made  # a signal handler may have made one meanwhile, and used it
-            if made is None or not made[0][0]:
-                self._made = made = fresh
-        return made
+            entry = self._made  # a signal handler may have created and used a value in the meantime
+            if entry is None or not entry[0][0]:
+                self._made = entry = fresh
+        return entry
 
     def if_made(self) -> T | None:
-        """Return this process's value, or None if it has not needed one yet."""
-        made = self._made
-        return made[1] if made is not None and made[0][0] else None
+        """Return this process's value, or None if it has not been created yet."""
+        entry = self._made
+        return entry[1] if entry is not None and entry[0][0] else None
 
 
 # ---------------------------------------------------------------------------------------------------------------- uWSGI
@@ -205,9 +205,10 @@ def stays_uwsgi_master() -> bool:
 
 
 def in_uwsgi_workers(start: Callable[[], object]) -> None:
-    """In uWSGI's master: have each worker call `start` when it begins.
+    """Have each uWSGI worker call `start` at startup. Must be called in the master.
 
-    The program may still replace the hook, as importing `uwsgidecorators` does. Then the worker's first call does it.
+    If the program later replaces the post-fork hook, as importing `uwsgidecorators` does, `start` runs when the worker
+    first calls tenure.
     """
     if start not in postponed:
         postponed.append(start)
@@ -216,7 +217,7 @@ def in_uwsgi_workers(start: Callable[[], object]) -> None:
 
 def start_postponed() -> None:
     starts = []
-    with contextlib.suppress(IndexError):  # all are taken first, since each of them calls `this_process`
+    with contextlib.suppress(IndexError):  # empty the list first, since each function calls `this_process`
         while True:
             starts.append(postponed.pop(0))
     for start in starts:
@@ -224,7 +225,7 @@ def start_postponed() -> None:
 
 
 class UwsgiHook:
-    """Lets a worker notice the fork before it serves, and then calls the hook that the program had set."""
+    """A post-fork hook that detects the fork before the worker serves requests, then calls the program's own hook."""
 
     def __init__(self, former: Callable[[], object] | None) -> None:
         self._former = former
@@ -235,7 +236,7 @@ class UwsgiHook:
             if self._former is not None:
                 self._former()
         finally:
-            this_process()  # afterwards, so that scheduled functions find the worker as the program has prepared it
+            this_process()  # last, so that scheduled functions start after the program has set up the worker
 
 
 def chain_uwsgi_hook() -> None:

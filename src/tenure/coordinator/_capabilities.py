@@ -1,4 +1,4 @@
-"""What an engine can do beyond the protocol `Engine`.
+"""Detects the optional features that an engine offers beyond the `Engine` protocol.
 
 An engine may be one of tenure's own, a wrapper around one, or an adapter to another library. Only this module inspects
 its attributes.
@@ -30,7 +30,7 @@ LEASE_PROVIDER_NAMES = ("lease_duration_ns", "applied_index", "register_leader_l
 
 
 def state_machine_of(engine: Engine, given: object) -> object:
-    """Return the engine's state machine, or `given` if the engine does not show it. They must not differ."""
+    """Return the engine's state machine, or `given` if the engine does not expose one. Raises if they differ."""
     machine = getattr(engine, "state_machine", given)
     if given is not None and given is not machine:
         raise InvalidArgument("machine: the engine uses a different state machine; leave it out", field="machine")
@@ -38,56 +38,56 @@ def state_machine_of(engine: Engine, given: object) -> object:
 
 
 def guarded_machine_of(engine: Engine) -> GuardedMachine | None:
-    """Return a state machine in Python with its lock, if one of tenure's engines runs one."""
+    """Return the engine's Python state machine with its lock, or None. Only tenure's own engines have one."""
     return getattr(engine, "_guarded_machine", None)
 
 
 def has_directory(engine: Engine) -> bool:
-    """Whether the engine shows its cluster, directory and addresses, as tenure's own do."""
+    """Whether the engine exposes its cluster, directory and addresses, as tenure's own do."""
     return all(hasattr(engine, name) for name in ("cluster", "directory", "_addresses"))
 
 
 def has_aio(engine: Engine) -> bool:
-    """Whether the engine has calls for asyncio."""
+    """Whether the engine has an asyncio API."""
     return getattr(engine, "aio", None) is not None
 
 
 def awaited(engine: object) -> AsyncEngine:
-    """Return an engine's calls for asyncio.
+    """Return an engine's asyncio API.
 
     Raises:
-        InvalidArgument: it has none.
+        InvalidArgument: the engine has no asyncio API.
     """
-    found: AsyncEngine | None = getattr(engine, "aio", None)
-    if found is None:
+    aio: AsyncEngine | None = getattr(engine, "aio", None)
+    if aio is None:
         raise InvalidArgument("this engine has no calls for asyncio", field="engine")
-    return found
+    return aio
 
 
 def lease_duration_ns_of(engine: Engine) -> int:
-    """Return the lease that a quorum grants, or 0. Warns about an engine that offers only a part of `LeaseProvider`."""
+    """Return the engine's lease duration, or 0. Warns if the engine implements only part of `LeaseProvider`."""
     if isinstance(engine, LeaseProvider):
         return engine.lease_duration_ns
     if getattr(engine, "lease_duration_ns", 0):
-        lacking = [name for name in LEASE_PROVIDER_NAMES if inspect.getattr_static(engine, name, None) is None]
+        missing = [name for name in LEASE_PROVIDER_NAMES if inspect.getattr_static(engine, name, None) is None]
         logger.warning(
-            "every read asks a quorum: for a lease, %s must define %s", type(engine).__name__, " and ".join(lacking)
+            "every read asks a quorum: for a lease, %s must define %s", type(engine).__name__, " and ".join(missing)
         )
     return 0
 
 
 def lease_read_of(engine: LeaseReader) -> LeaseRead:
-    """Return the engine's own `lease_read`, or a wrapper if it takes its timeout only by name, as it may."""
-    own: Any = engine.lease_read
+    """Return the engine's `lease_read`, wrapped if necessary so that `timeout` can be passed positionally."""
+    method: Any = engine.lease_read
     with contextlib.suppress(TypeError, ValueError):  # a compiled function need not have a signature
         if (
-            isinstance(getattr(own, "__self__", None), FencedRead)
-            or "timeout" in inspect.signature(own).bind(1).arguments
+            isinstance(getattr(method, "__self__", None), FencedRead)
+            or "timeout" in inspect.signature(method).bind(1).arguments
         ):
-            return cast("LeaseRead", own)
+            return cast("LeaseRead", method)
 
     def lease_read(timeout: Duration | None = None) -> int:
-        """Prepare a linearizable read by the engine's lease, or else by a quorum. Returns the applied index."""
+        """Prepare a linearizable read using the engine's lease or else a quorum. Returns the applied index."""
         return engine.lease_read(timeout=None if timeout is None else timeout_seconds(timeout))
 
     return lease_read
@@ -99,16 +99,16 @@ def can_deduplicate(engine: Engine) -> bool:
         inspect.signature(engine.propose).bind(b"", once=True)
     except TypeError:
         return False
-    return not hasattr(engine, "_guarded_machine")  # only the built-in store recognises a repeated request
+    return not hasattr(engine, "_guarded_machine")  # only the built-in store recognises a retried request
 
 
 def compiled_fence_of(engine: Engine) -> Fence | None:
-    """Return the fence behind `try_lease_read`. An engine that wraps that method has none: it must see each read."""
+    """Return the `Fence` behind `try_lease_read`, or None. An engine that wraps the method must not be bypassed."""
     owner = getattr(engine.try_lease_read, "__self__", None) if isinstance(engine, LeaseReader) else None
     return owner if isinstance(owner, Fence) else None
 
 
 def read_handle_of(engine: Engine, fence: Fence | None) -> ReadHandle:
-    """A new handle of the C interface. It always asks unless the engine's fence is compiled."""
+    """Return a new handle for the C interface. Without a compiled fence, its lease check always fails."""
     make = None if fence is None else getattr(engine, "_read_handle", None)
     return ReadHandle(ReadSource()) if make is None else make()

@@ -1,9 +1,9 @@
-"""`MachineReads`: the steps of `Coordinator.read` and `Replicated.wait_for` that may wait, for threads and for asyncio.
+"""`MachineReads`: the slow paths of `Coordinator.read` and `Replicated.wait_for`, in blocking and asyncio versions.
 
-    fence -> index;  enter a whole state that has reached the index;  call the function
+    get an index from the fence -> lock a consistent state at or after that index -> call the function
 
-Any state after the fence is as good as the fenced one. So a reader that has to wait for a command or a rollback does
-not fence again. This object does not refer to its coordinator, so that an unreferenced engine gets closed.
+Any state at or after that index is recent enough, so a reader that has to wait for a command or a rollback need not
+repeat the fence. `MachineReads` holds no reference to its coordinator, so that an unreferenced engine gets closed.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ ONLY_NESTED = -1
 
 
 class MachineReads:
-    """Reads of one coordinator's state machine. Any thread."""
+    """Runs reads against one coordinator's state machine. Thread-safe."""
 
     def __init__(self, engine: Engine, machine: GuardedMachine, try_local_read: Callable[[], int | None]) -> None:
         self._engine = engine
@@ -110,7 +110,7 @@ class MachineReads:
         deadline_s, seen = now_s() + limit_s, self._machine.newest_index
         result = await self.read_async(function, limit_s, max_age)
         while not result:
-            await asyncio.sleep(0)  # under steady calls the state is always new, and other tasks must run, too
+            await asyncio.sleep(0)  # yield to other tasks, since the loop below never waits under constant writes
             while not (has_changed := self._has_changed(seen))():
                 await self._machine.changes.wait_async(has_changed, self._left_for_change_s(deadline_s))
             self._left_for_change_s(deadline_s)
@@ -122,17 +122,17 @@ class MachineReads:
         return lambda: self._machine.newest_index > seen or self._is_closed or self._machine.has_stopped()
 
     def _left_for_change_s(self, deadline_s: float) -> float:
-        """Return how long a waiter may still wait. Raises if it may not."""
+        """Return the time left to wait for a change. Raises on timeout, or if the member is closed or has stopped."""
         if self._is_closed:
             raise Closed("the member was closed before the function returned a true result")
-        if self._machine.has_stopped():  # the engine refuses at once, and its error names the cause
+        if self._machine.has_stopped():  # the engine immediately raises an error that names the cause
             self._engine.linearizable_read()
         if (left_s := deadline_s - now_s()) <= 0:
             raise Timeout("the function given to wait_for returned no true result in time")
         return left_s
 
     def check_outside(self, call: str) -> None:
-        """Refuse a call that waits for commands to be applied, if the caller keeps them from being applied."""
+        """Raise if called from inside `read`, where waiting for a command to be applied would deadlock."""
         if self._machine.lock.is_reading():
             raise InvalidArgument(
                 f"{call} cannot be called inside a function given to read, since no command is applied until that "
@@ -151,7 +151,7 @@ class MachineReads:
         """Return an index that satisfies the read without a quorum, or None."""
         if self._is_closed:
             raise Closed("the coordinator is closed")
-        if self._machine.is_changing_it():  # without a lease, the fence would wait for this very command
+        if self._machine.is_changing_it():  # without a lease, the fence would wait for the calling command
             raise read_by_the_machine()
         limit_s = 0.0 if max_age is None else max_age_s(max_age)
         index = self._try_local_read()
@@ -160,7 +160,7 @@ class MachineReads:
         return index
 
     def _left_s(self, deadline_s: float) -> float:
-        """Return how long the caller may still wait for the machine. Raises if it may not."""
+        """Return the time left to wait for the state machine. Raises on timeout, or if called on the apply thread."""
         if self._machine.is_apply_thread():
             raise read_by_the_machine()
         if (left_s := deadline_s - now_s()) <= 0:
@@ -172,7 +172,11 @@ class MachineReads:
 
 
 def read_by_the_machine() -> InvalidArgument:
-    """The error is a `Refused`, as the logs of earlier releases need. So no rollback reports it, and it is logged."""
+    """Log and return the error for a `read` from inside the state machine.
+
+    The error must be a `Refused` to replay logs from earlier releases. That causes no rollback, which would otherwise
+    report the problem, so it is logged here.
+    """
     message = "read cannot be called by the state machine itself; look at its attributes instead"
     logger.error(
         "%s. The command counts as refused, but keeps what it has changed",

@@ -1,12 +1,13 @@
-"""`OwnLease`: the lease that a coordinator keeps over an engine which only reports a duration.
+"""`OwnLease`: the lease that a coordinator keeps when its engine only reports a lease duration.
 
-A commit or a quorum read extends it. The instant from which the extension counts, and the generation that it belongs
-to, are taken before the engine sees the call. An engine that lost leadership in between has invalidated that
-generation. A conflict, a bad command or a deadline neither ends nor extends the lease.
+Each commit or quorum read extends the lease. The start time and the lease generation are sampled before the engine is
+called. If the engine loses leadership during the call, it invalidates that generation, and the extension fails. A
+conflict, an invalid command or a timeout neither ends nor extends the lease.
 
-An engine reports a transfer as a loss, but may lead and confirm reads until the target has won. Such a read must not
-start a lease, since the target does not wait for one to end (H03). So a read counts only in a term for which no loss
-has been reported. An engine must commit nothing while the target can still take over, so a commit shows that it cannot.
+An engine reports a transfer as a loss of leadership, but may keep confirming reads until the target is elected. Such a
+read must not start a lease, because the target does not wait for leases to expire (H03). A read therefore extends the
+lease only in a term with no reported loss. Commits need no such check, because an engine must not commit anything while
+the target can still take over.
 """
 
 from __future__ import annotations
@@ -34,24 +35,24 @@ NOT_LEADING = -1
 
 
 class Observation(NamedTuple):
-    """The term in which the member led, with no transfer begun, after the engine had reported so many losses."""
+    """A term in which the member was the leader with no transfer started, and the number of losses reported by then."""
 
     term: int
     losses: int
 
 
 class OwnLease:
-    """Offers the engine's own calls, passes them on, and extends a lease word by those that succeed. Any thread."""
+    """Wraps an engine's proposals and quorum reads, and extends a lease when they succeed. Thread-safe."""
 
     def __init__(self, current_engine: Callable[[], Engine]) -> None:
-        """Each call asks for the engine anew, since a test may replace `coordinator.engine` with a wrapper."""
+        """`current_engine` is called for each request, since a test may replace `coordinator.engine` with a wrapper."""
         self.lease = Lease()
         self._current_engine = current_engine
         self._engine = current_engine()
         self._provider = provider = cast("LeaseProvider", self._engine)
         self._granularity_ns = max(1, granularity_ns())
         self._losses = 0
-        # A compiled engine withdraws the word itself, and calls other callbacks later.
+        # A compiled engine withdraws the lease immediately, and runs other callbacks later.
         self._deregister = [provider.register_leader_loss_callback(fn) for fn in (self._count_loss, self.lease)]
         self._observed = Observation(self._leading_term(), 0)
 
@@ -68,16 +69,16 @@ class OwnLease:
 
     @property
     def aio(self) -> AsyncOwnLease:
-        """The same calls for asyncio. Raises `InvalidArgument` if the engine has none."""
+        """The asyncio version of this wrapper. Raises `InvalidArgument` if the engine has none."""
         return AsyncOwnLease(self, awaited(self._current_engine()))
 
     def try_lease_read(self) -> int | None:
-        """The applied index, loaded after the word and the clock; None without a lease."""
+        """Return the applied index, or None without a lease. The index must be loaded after the lease check."""
         return self._provider.applied_index if self.lease.valid() else None
 
     @contextlib.contextmanager
     def committing(self) -> Iterator[Callable[[ProposalResult], None]]:
-        """Enclose a proposal. Passing its result to the function that this yields extends the lease."""
+        """Wrap a proposal. Yields a function that takes the proposal's result and extends the lease."""
         losses, generation, base_ns = self._losses, self.lease.generation, now_ns()
 
         def committed(result: ProposalResult) -> None:
@@ -93,7 +94,7 @@ class OwnLease:
 
     @contextlib.contextmanager
     def confirming(self) -> Iterator[None]:
-        """Enclose a quorum read. If it succeeds, and the member led in one term throughout, it extends the lease."""
+        """Wrap a quorum read, and extend the lease if it succeeds while the member stays leader in the same term."""
         generation, base_ns = self.lease.generation, now_ns()
         term = self._term_without_loss()
         yield
@@ -103,7 +104,7 @@ class OwnLease:
     def close(self) -> None:
         """End the lease permanently."""
         self.lease.close()
-        registered, self._deregister = self._deregister, []  # an engine need not accept a second call
+        registered, self._deregister = self._deregister, []  # an engine may not allow deregistering twice
         for deregister in registered:
             deregister()
 
@@ -120,18 +121,19 @@ class OwnLease:
             return NOT_LEADING
         try:
             status = self._engine.status()
-        except Closed:  # the call that has just succeeded must not fail for this
+        except Closed:  # do not fail a call that has already succeeded
             return NOT_LEADING
         return status.term if status.state is State.LEADER else NOT_LEADING
 
     def _term_without_loss(self) -> int:
-        """Like `_leading_term`, but `NOT_LEADING` if a reported loss may belong to that term.
+        """Like `_leading_term`, but return `NOT_LEADING` if a reported loss may belong to that term.
 
-        A callback does not name its term, and must not call the engine, which may hold a lock. So losses are counted.
+        Losses can only be counted: the callback is not given the term, and must not ask the engine, which may be
+        holding a lock.
         """
         before, losses = self._observed, self._losses
         term = self._leading_term()
-        explained = 1 if before.term not in {NOT_LEADING, term} else 0  # the end of the term before
+        explained = 1 if before.term not in {NOT_LEADING, term} else 0  # the earlier term explains one loss
         if term != NOT_LEADING and losses > before.losses + explained:
             return NOT_LEADING
         self._observed = Observation(term, losses)
@@ -139,7 +141,7 @@ class OwnLease:
 
 
 class AsyncOwnLease(NamedTuple):
-    """The calls of `OwnLease` for asyncio."""
+    """The asyncio version of `OwnLease`."""
 
     own: OwnLease
     engine: AsyncEngine

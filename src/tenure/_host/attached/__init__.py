@@ -1,1 +1,1 @@
-"""How other processes of this machine reach a member: its socket, its memory, and their writes."""
+"""Lets other processes on this machine connect to a member, read its memory and submit writes."""

@@ -1,4 +1,4 @@
-"""What Python uses of `exporter.pyx`."""
+"""The Python exports of `exporter.pyx`."""
 
 # ruff: noqa: F401
 from tenure._host.attached.compiled import LAYOUT, Exporter

@@ -1,1 +1,1 @@
-"""A member: one group's Raft core on this host, with its time, its health and its checks."""
+"""Runs one group's Raft core on this host, including timekeeping and health checks."""

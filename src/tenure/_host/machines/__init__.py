@@ -1,1 +1,1 @@
-"""The loop's side of state machines in Python, which may raise or hang."""
+"""Connects the main loop to Python state machines, which may raise or hang."""

@@ -1,1 +1,1 @@
-"""Which hosts belong to the cluster, where they are, and the links to them."""
+"""Tracks the cluster's hosts, their addresses, and the connections to them."""

@@ -1,4 +1,4 @@
-"""What Python uses of `links.pyx`."""
+"""The Python exports of `links.pyx`."""
 
 # ruff: noqa: F401
 from tenure._host.peers.compiled import DIAL_ERRORS, decode_peers

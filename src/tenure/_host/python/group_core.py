@@ -1,4 +1,4 @@
-"""What Python uses of `group_core.pyx`."""
+"""The Python exports of `group_core.pyx`."""
 
 # ruff: noqa: F401
 from tenure._host.python.compiled import GroupCore

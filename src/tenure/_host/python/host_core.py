@@ -1,4 +1,4 @@
-"""What Python uses of `host_core.pyx`."""
+"""The Python exports of `host_core.pyx`."""
 
 # ruff: noqa: F401
 from tenure._host.python.compiled import (

@@ -1,4 +1,4 @@
-"""What Python uses of `loop_inbox.pyx`."""
+"""The Python exports of `loop_inbox.pyx`."""
 
 # ruff: noqa: F401
 from tenure._host.python.compiled import LoopInbox

@@ -1,4 +1,4 @@
-"""What Python uses of `machine_edge.pyx`."""
+"""The Python exports of `machine_edge.pyx`."""
 
 # ruff: noqa: F401
 from tenure._host.python.compiled import DUMP, ENTRIES, RESTORE, MachineEdge, SnapshotPieces

@@ -1,1 +1,1 @@
-"""The way of a request to the leader, and its evaluation there."""
+"""Forwards requests to the leader, and evaluates them there."""

@@ -1,4 +1,4 @@
-"""What Python uses of `forwarder.pyx`."""
+"""The Python exports of `forwarder.pyx`."""
 
 # ruff: noqa: F401
 from tenure._host.requests.compiled import _suspend

@@ -1,1 +1,1 @@
-"""When snapshots are taken, how they are written, and how they reach other members."""
+"""Schedules and writes snapshots, and transfers them to other members."""

@@ -1,1 +1,1 @@
-"""A member's structs, and the parts that they contain."""
+"""The structs that hold a member's state."""

@@ -1,4 +1,4 @@
-"""What Python uses of `roster.pyx`."""
+"""The Python exports of `roster.pyx`."""
 
 # ruff: noqa: F401
 from tenure._host.state.compiled import RosterError, RosterView
