@@ -108,7 +108,7 @@ class PySyncObjEngine:
     def propose(self, data: bytes, *, timeout: float | None = None, forward: bool = True) -> ProposalResult:
         """Replicate a command, and return once this member has applied it."""
         if not data:
-            raise errors.InvalidArgument("data: a command has at least one byte", field="data")
+            raise errors.InvalidArgument("data: a command must contain at least one byte", field="data")
         return self._commit(bytes(data), deadline_after(timeout), forward=forward)
 
     def linearizable_read(self, *, timeout: float | None = None) -> int:

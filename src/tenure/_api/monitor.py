@@ -102,5 +102,5 @@ class Monitor(Generic[B]):
     def state_hash(self) -> int:
         """Return the hash of the replica's data. Raises `InvalidArgument` without a replica."""
         if (view := self.backend.view()) is None:
-            raise InvalidArgument("this needs a member in this process: `tenure.open`", field="state_hash")
+            raise InvalidArgument("state_hash needs a member in this process; use `tenure.open`", field="state_hash")
         return view.state_hash

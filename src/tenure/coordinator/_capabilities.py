@@ -60,7 +60,7 @@ def awaited(engine: object) -> AsyncEngine:
     """
     aio: AsyncEngine | None = getattr(engine, "aio", None)
     if aio is None:
-        raise InvalidArgument("this engine has no calls for asyncio", field="engine")
+        raise InvalidArgument("this engine has no asyncio API", field="engine")
     return aio
 
 

@@ -166,7 +166,7 @@ class MachineReads:
         if (left_s := deadline_s - now_s()) <= 0:
             raise Timeout(
                 "the state machine was not free in time: a command, a restore or a rollback is running, "
-                "or a command waits for another reader's function"
+                "or a command is waiting for another reader's function to return"
             )
         return left_s
 
@@ -179,7 +179,7 @@ def read_by_the_machine() -> InvalidArgument:
     """
     message = "read cannot be called by the state machine itself; look at its attributes instead"
     logger.error(
-        "%s. The command counts as refused, but keeps what it has changed",
+        "%s. The command counts as refused, but its changes are not rolled back",
         message,
         stack_info=True,
         extra={"event": "read_in_apply"},

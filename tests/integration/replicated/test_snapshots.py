@@ -294,7 +294,7 @@ def test_a_subclass_may_override_what_its_built_in_base_has(tmp_path, made):
 def test_with_snapshots_switched_off_the_error_says_so(tmp_path):
     with Replicated(Stock, tmp_path, config=replace(STABLE, snapshot_every=0)) as member:
         member.call(Stock.add, "hat")
-        with pytest.raises(InvalidArgument, match="switched off: give snapshot_every"):
+        with pytest.raises(InvalidArgument, match="disabled: set snapshot_every"):
             member.engine.take_snapshot()
     assert not closing_files(tmp_path)
 
