@@ -112,10 +112,10 @@ class Store(KeyValue):
         try:
             self._end_services(timeout_s if graceful else 0)
         finally:
-            self._end_companions()
+            self._prepare_to_close()
             self._backend.close(graceful=graceful, timeout=timeout_s)
 
-    def _end_companions(self) -> None:
+    def _prepare_to_close(self) -> None:
         """Run the pre-close hook, so that the admin port is free by the time another process opens the directory."""
         if self._before_close is not None:
             self._before_close()
@@ -138,7 +138,7 @@ class Store(KeyValue):
         try:
             await self._end_services_async()
         finally:
-            self._end_companions()
+            self._prepare_to_close()
             await self._backend.close_async()
         self.close()  # nothing is left to wait for, but a subclass may have more to close
 

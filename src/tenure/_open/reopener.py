@@ -17,7 +17,7 @@ from tenure._process.fork_gate import get_logger
 from tenure._process.forks import this_process
 from tenure._process.greenlets import starter
 from tenure._store.reads.native_reads import point_at_member
-from tenure.engine._runtime.passing_failures import Reopening, passing_failure
+from tenure.engine._runtime.passing_failures import Reopening, transient_failure
 from tenure.engine.protocol import State
 from tenure.errors import TenureError
 
@@ -81,7 +81,7 @@ class Reopener:
 
     def _run(self) -> None:
         store = self._store()
-        cause = None if store is None else passing_failure(store.engine)
+        cause = None if store is None else transient_failure(store.engine)
         del store
         while cause is not None and self._here[0] and not self._step(cause):
             time.sleep(POLL_S)

@@ -80,7 +80,7 @@ def new_mark() -> Mark:
     return PidMark()
 
 
-def file_behind(number: int) -> tuple[int, int] | None:
+def file_identity(number: int) -> tuple[int, int] | None:
     try:
         status = os.fstat(number)
     except OSError as error:
@@ -121,7 +121,7 @@ class Process:
         `is_intact` says whether the descriptor `number` still refers to the same file.
         """
         if hasattr(os, "fork"):
-            self._owners[owner] = (number, file_behind(number), let_go)
+            self._owners[owner] = (number, file_identity(number), let_go)
 
     def _child(self) -> Process:
         """Return the forked child's `Process`, the same for all threads. Lock-free, as a fork can copy a held lock."""
@@ -131,7 +131,7 @@ class Process:
                 if (owner := reference()) is not None:
                     number, file, let_go = self._owners.pop(owner)
                     with contextlib.suppress(OSError):
-                        let_go(owner, file is not None and file == file_behind(number))
+                        let_go(owner, file is not None and file == file_identity(number))
         return child
 
 

@@ -26,6 +26,6 @@ class AttachedStore(Store):
         self._kept_aio, self._kept_json = self._new_aio(), JsonValues(self)
         self._find_aio = weakref.ref(self._kept_aio)
 
-    def _end_companions(self) -> None:
+    def _prepare_to_close(self) -> None:
         self._kept_aio = self._kept_json = None  # break the cycle, so that the descriptors are freed promptly
-        super()._end_companions()
+        super()._prepare_to_close()

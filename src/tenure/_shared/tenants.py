@@ -14,7 +14,7 @@ from tenure._process.fork_gate import delaying_forks
 from tenure._shared import deaths
 from tenure.engine._arguments import MemberArguments
 from tenure.engine._opening import open_engine
-from tenure.engine._runtime.passing_failures import Reopening, passing_failure
+from tenure.engine._runtime.passing_failures import Reopening, transient_failure
 from tenure.engine.protocol import State, Status
 from tenure.errors import DirectoryLocked, InvalidArgument, TenureError
 
@@ -191,12 +191,12 @@ class MemberTenant:
 
     def failure(self) -> str | None:
         """See `Tenant`."""
-        cause = passing_failure(self.engine)
+        cause = transient_failure(self.engine)
         return cause if cause is not None and self._reopening.is_due(self.engine, cause) else None
 
     def has_failed_permanently(self) -> bool:
         """See `Tenant`."""
-        return self.engine.state is State.FAILED and passing_failure(self.engine) is None
+        return self.engine.state is State.FAILED and transient_failure(self.engine) is None
 
     def expect_end(self) -> None:
         """Transfer leadership and release the read grant."""

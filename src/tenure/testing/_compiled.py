@@ -73,7 +73,7 @@ class CompiledBackend(GroupBackend[CompiledMachine]):
 
     def fence(self, deadline: float | None) -> View:
         """See `Backend`."""
-        return self._reached().look(lambda machine: machine.store.view)
+        return self._reachable_group().look(lambda machine: machine.store.view)
 
     async def fence_async(self, deadline: float | None) -> View:
         """See `Backend`."""

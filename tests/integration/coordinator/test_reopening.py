@@ -198,10 +198,10 @@ def test_a_failure_that_does_not_pass_is_left_alone(tmp_path, monkeypatch):
     causes = []
 
     def noting(engine):
-        causes.append(passing_failures.passing_failure(engine))
+        causes.append(passing_failures.transient_failure(engine))
         return causes[-1]
 
-    monkeypatch.setattr("tenure._open.reopener.passing_failure", noting)
+    monkeypatch.setattr("tenure._open.reopener.transient_failure", noting)
     with tenure.open(tmp_path / "data", config=STABLE) as store:
         (tmp_path / "data").rename(tmp_path / "moved")
         with pytest.raises((OutcomeUnknown, MemberFailed)):

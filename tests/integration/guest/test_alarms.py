@@ -47,7 +47,7 @@ def client(cluster):
 
 
 def test_while_a_client_connects(client):
-    with ended_by_alarm("file_behind", "fstat"):
+    with ended_by_alarm("file_identity", "fstat"):
         client.increment("connects")
     assert client.increment("connects") == 1
 
@@ -69,7 +69,7 @@ def test_while_a_client_closes(client):
 @pytest.mark.parametrize("awaits", [False, True])
 def test_while_a_shared_store_opens_a_channel(tmp_path, awaits):
     with tenure.open(tmp_path, shared=True, config=STABLE) as store:
-        with ended_by_alarm("file_behind", "fstat"):
+        with ended_by_alarm("file_identity", "fstat"):
             asyncio.run(store.aio.increment("n")) if awaits else store.increment("n")
         assert store.increment("n") == 1
     collect_garbage()

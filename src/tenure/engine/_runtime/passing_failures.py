@@ -17,7 +17,7 @@ from tenure.errors import Closed, DiskFull
 if TYPE_CHECKING:
     from tenure.engine.native import NativeEngine
 
-__all__ = ["Reopening", "passing_failure"]
+__all__ = ["Reopening", "transient_failure"]
 
 FIRST_PAUSE_S = 1.0
 LONGEST_PAUSE_S = 30.0
@@ -25,7 +25,7 @@ CALM_S = 120.0  # the backoff resets after this long without an attempt
 SPARE_BYTES = 256 << 10  # for the small files that are rewritten at startup
 
 
-def passing_failure(engine: NativeEngine) -> str | None:
+def transient_failure(engine: NativeEngine) -> str | None:
     """Return the cause of the member's failure if it is transient, otherwise None."""
     try:
         cause = engine.status().failure if engine.state is State.FAILED else None
