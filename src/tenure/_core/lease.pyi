@@ -25,7 +25,7 @@ class Lease:
         """Withdraw the lease and advance `generation`, so that `extend` fails for any earlier generation."""
     def __call__(self) -> None: ...
     def close(self) -> None:
-        """End the lease for good; every later call finds generation 0 and no expiry. May be repeated."""
+        """End the lease permanently: every later call finds generation 0 and no expiry. May be called repeatedly."""
     @property
     def generation(self) -> int:
         """The current generation, 1 to 2^24 - 1; 0 once closed."""
