@@ -48,7 +48,7 @@ def serving(folder, *arguments):
         server.kill()
         server.wait()
         print(log.read_text())
-    assert log.read_text().count("keeps nothing") == 1
+    assert log.read_text().count("its data is lost") == 1
     assert "Traceback" not in log.read_text()
     assert not (folder / "data").exists()
 

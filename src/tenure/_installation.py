@@ -12,9 +12,9 @@ __all__ = ["NO_CORE", "get_include", "has_compiled_core", "require_compiled_core
 
 NO_CORE = (
     "this installation of tenure has no compiled core, so it cannot run a member. Members run on Linux, including in a "
-    "container or in WSL; if no compiled wheel fits there, run `pip install .` in tenure's sources. From this "
+    "container or in WSL; if no compiled wheel is available, run `pip install .` in the source tree. On this "
     'machine, use `tenure.open("tenure://host:port")` or `tenure.connect` with the Redis address of a member. To '
-    "develop without one, set TENURE_URL=memory:// for a temporary in-process store"
+    "develop without a member, set TENURE_URL=memory:// for a temporary in-process store"
 )
 
 
@@ -42,4 +42,6 @@ def get_include() -> str:
     for folder in (package.parent, package.parent.parent / "cython"):  # the second is for an editable installation
         if (folder / "tenure" / "capi.hpp").is_file():
             return str(folder)
-    raise FileNotFoundError(f"the tenure in {package} has no capi.hpp: install it with its compiled core, on Linux")
+    raise FileNotFoundError(
+        f"the installation in {package} has no capi.hpp: install tenure with its compiled core, which requires Linux"
+    )

@@ -119,7 +119,7 @@ def check_listen_address(
     try:
         loopback = ipaddress.ip_address(address).is_loopback
     except ValueError:
-        raise refuse("address", f"{address!r} is not a numeric address") from None
+        raise refuse("address", f"{address!r} is not a numeric IP address") from None
     if lacking and not (loopback or insecure):
         raise refuse(
             "insecure",
@@ -323,7 +323,7 @@ class Config:
         if not isinstance(rate, Fraction) or not 0 <= rate < 1 or rate.denominator > MAX_RATE_DENOMINATOR:
             raise refuse(
                 "clock_rate_bound",
-                f"{rate!r} is not a Fraction from 0 to below 1 with a denominator of at most {MAX_RATE_DENOMINATOR}",
+                f"{rate!r} is not a Fraction in the range [0, 1) with a denominator of at most {MAX_RATE_DENOMINATOR}",
             )
 
     def _check_times(self) -> None:
@@ -346,9 +346,9 @@ class Config:
     def _whole_ticks(self, field: str, seconds: float) -> None:
         ticks = seconds / self.tick_s
         if ticks < 1 or abs(ticks - round(ticks)) > 1e-6:
-            raise refuse(field, f"{seconds} s is not a whole number of ticks of {self.tick_s} s")
+            raise refuse(field, f"{seconds} s is not a whole number of ticks (tick_s is {self.tick_s} s)")
         if ticks > MAX_TICKS:
-            raise refuse(field, f"{seconds} s is more than {MAX_TICKS} ticks of {self.tick_s} s")
+            raise refuse(field, f"{seconds} s is more than {MAX_TICKS} ticks (tick_s is {self.tick_s} s)")
 
     def _fit_frames(self) -> None:
         """Shrink the default frame size to fit the queue, so that settings of the first release stay valid."""
@@ -384,7 +384,7 @@ class Config:
                 raise refuse(field, f"{name!r} is not a file name")
         secret: object = self.secret
         if secret is not None and (not isinstance(secret, str) or self.secret_file is not None):
-            raise refuse("secret", "must be text, and cannot be combined with secret_file")
+            raise refuse("secret", "must be a string, and cannot be combined with secret_file")
         if (self.certificate_file is None) != (self.key_file is None):
             lacking = "key_file" if self.key_file is None else "certificate_file"
             raise refuse(lacking, "a certificate and its key must be given together")
@@ -471,5 +471,5 @@ def checked_config(given: object) -> Config:
     if given is None:
         return Config()
     if not isinstance(given, Config):
-        raise refuse("config", f"expected a tenure.Config, not {type(given).__name__}: write Config(name=value, ...)")
+        raise refuse("config", f"expected a tenure.Config, not {type(given).__name__}: pass Config(name=value, ...)")
     return given

@@ -66,7 +66,10 @@ def is_due(backend: Backend, database: int, evictable: bool | None) -> bool:
 def note_answer(backend: Backend, database: int, evictable: bool | None, *, accepted: bool) -> None:
     due, key = due_at[backend], (database, evictable)
     if not accepted and evictable is False and key not in due:
-        logger.warning("the leader's release cannot protect database %d from eviction: upgrade all members", database)
+        logger.warning(
+            "the leader is running an older release that cannot protect database %d from eviction: upgrade all members",
+            database,
+        )
     due[key] = math.inf if accepted else now_s() + ASK_AGAIN_S
 
 

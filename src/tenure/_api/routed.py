@@ -31,7 +31,8 @@ logger = get_logger("tenure")
 T = TypeVar("T")
 
 FOREIGN_NAME = (
-    "%s may belong to another group, so callers outside this `of(key)` may not find it: use the same {tag} for both"
+    "%s may belong to another group, so callers that do not use the same `of(key)` may not see it: "
+    "put the same {tag} in its name and in `key`"
 )
 
 

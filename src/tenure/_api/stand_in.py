@@ -12,8 +12,8 @@ if TYPE_CHECKING:
 __all__ = ["install", "is_installed", "store"]
 
 TOO_LATE = (
-    "a real store was opened before the sandbox began, and tests would change its data: begin the sandbox before the "
-    "application is imported, with `tenure_sandbox = true` in pytest's settings"
+    "a real store was opened before the sandbox started, so tests would change its data: set "
+    "`tenure_sandbox = true` in pytest's settings to start the sandbox before the application is imported"
 )
 
 make: Callable[[], Any] | None = None

@@ -12,7 +12,7 @@ __all__ = ["MemoryStore"]
 logger = get_logger("tenure")
 
 KEEPS_NOTHING = (
-    "the store is memory://, so it keeps nothing when this process ends, and shares no key, lock or limit with "
+    "the store is memory://, so its data is lost when this process exits, and no keys, locks or limits are shared with "
     "other processes. In production, set TENURE_URL to a directory, a tenure:// URL or a PostgreSQL URL"
 )
 NO_MEMBER = "a store at memory:// has no `{}`, since it has no members"

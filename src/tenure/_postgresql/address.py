@@ -225,5 +225,9 @@ def refuse_unknown_parameter(url: str) -> None:
         if "password" in name or not re.fullmatch(r"[A-Za-z_]+", name):
             return
         if name not in known:
-            remedy = "poolers need no setting here" if name == "pgbouncer" else "it may be meant for another client"
+            remedy = (
+                "tenure works with connection poolers without it"
+                if name == "pgbouncer"
+                else "it may be meant for another client"
+            )
             raise refuse("url", f"libpq does not recognize the parameter {name!r}: remove it; {remedy}")

@@ -48,7 +48,7 @@ def too_large(size: int) -> TooLarge:
 def late_error(diagnosis: str, *, is_sent: bool) -> TenureError:
     """Return the error for a call that timed out: `OutcomeUnknown` if it was sent, else `Timeout`."""
     if is_sent:
-        return OutcomeUnknown(f"no outcome before the deadline: {ANY_OUTCOME}{diagnosis}")
+        return OutcomeUnknown(f"the request timed out after it was sent: {ANY_OUTCOME}{diagnosis}")
     return Timeout(f"the deadline passed, and the call had no effect{diagnosis}")
 
 
@@ -128,7 +128,9 @@ class Call:
     def error_for(self, status: int) -> TenureError:
         """Return the error for an answer whose `Status` is not DONE."""
         if self.is_in_doubt:
-            return OutcomeUnknown(f"the log rows that may hold the request's result are gone: {ANY_OUTCOME}")
+            return OutcomeUnknown(
+                f"the request's result is unknown because part of the log is no longer available: {ANY_OUTCOME}"
+            )
         if status == Status.TOO_LARGE:
             return too_large(len(self.request))
         if status == Status.MALFORMED:

@@ -70,7 +70,9 @@ class Connection:
         except TimeoutError:
             raise Silence(f"could not connect within {limit_s:g} s: {UNREACHABLE}") from None
         except RuntimeError as error:
-            raise ServerError(f"could not start a thread to connect ({error}): raise the process's limits") from None
+            raise ServerError(
+                f"could not start a thread to connect ({error}): raise the process's thread or memory limit"
+            ) from None
         finally:
             is_awaited = False
 

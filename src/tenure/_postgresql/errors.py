@@ -32,7 +32,7 @@ __all__ = [
 BUSY = "55P03"  # lock_not_available
 CANCELLED = "57014"  # query_canceled, for example by statement_timeout
 READ_ONLY = "25006"
-NO_KEY = "the store's tables have no primary key: wait for the restore to finish"
+NO_KEY = "the store's tables have no primary key: if a restore is in progress, wait for it to finish"
 NO_FUNCTION = "42883"
 MISSING = {"3F000", "42P01", NO_FUNCTION}  # no such schema, table or function
 UNSUPPORTED = {"0A000", "42703", "42704"}  # no such feature, column, type or setting
@@ -41,7 +41,10 @@ STANDBY = (
     "subscription is dropped"
 )
 UNREACHABLE = "check that the server is running and reachable from this machine"
-GRANT = "have the owner run the output of `tenure postgresql schema --role ROLE`; all your logins must belong to ROLE"
+GRANT = (
+    "have the schema's owner run the SQL printed by `tenure postgresql schema --role ROLE`; "
+    "every database user that opens the store must be a member of ROLE"
+)
 
 REFUSED_LOGIN = re.compile(
     r"authentication failed|no password supplied|role .* (does not exist|is not permitted)|no such user"
@@ -93,7 +96,9 @@ def of_connecting(text: str, state: str = "") -> ServerError:
     """
     detail = one_line(text).removeprefix("connection failed: ")
     if REFUSED_ACCESS.search(text) or state == "42501":
-        return ServerError(f"the login was refused ({detail}): allow this role to connect from here", Unauthorized)
+        return ServerError(
+            f"the login was refused ({detail}): allow this role to connect from this machine", Unauthorized
+        )
     if REFUSED_LOGIN.search(text) or state.startswith("28"):
         return ServerError(f"the login was refused ({detail}): correct the user or the password", Unauthorized)
     if NO_DATABASE.search(text) or state == "3D000":
@@ -149,7 +154,7 @@ def of_statement(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
     if state == "42501":
         return ServerError(f"a permission is missing ({detail}): {GRANT}", Unauthorized, known_state)
     if state == READ_ONLY:
-        remedy = "after a switchover, point the address at the new primary; otherwise make it writable"
+        remedy = "after a switchover, point the address at the new primary; otherwise make the database writable"
         return ServerError(f"the database is read-only ({detail}): {remedy}", Refused, known_state)
     if state == BUSY:
         text = "another instance's write is slow to commit, or the tables are locked"

@@ -22,13 +22,16 @@ __all__ = ["CREATED", "Installer"]
 logger = get_logger("tenure.postgresql")
 
 CREATED = "%s was created, and is empty. If you meant to restore it, drop the schema %s first, and use create=False"
-FORBIDDEN = "it does not exist, and create=False forbids creating it: restore it, or run the output of `{}`"
+FORBIDDEN = "it does not exist, and create=False forbids creating it: restore it, or run the SQL printed by `{}`"
 GONE = "the store's schema has disappeared: restore it, or restart this process to create an empty store"
-EMPTY = "the store's tables are empty: wait for the restore to finish, or run the output of `{}`"
-RENAMED = "its schema was renamed, but its functions still use the old name: have its owner run the output of `{}`"
+EMPTY = (
+    "the store's tables are empty: if a restore is in progress, wait for it to finish; "
+    "otherwise run the SQL printed by `{}`"
+)
+RENAMED = "its schema was renamed, but its functions still use the old name: have its owner run the SQL printed by `{}`"
 OUTDATED = (
     "%s uses SQL functions from an earlier release, which can issue a lock token twice after a restore. "
-    "Have its owner run the output of `%s`; instances may keep running%s"
+    "Have its owner run the SQL printed by `%s`; you do not need to stop the application%s"
 )
 
 

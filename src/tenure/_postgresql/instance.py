@@ -55,11 +55,12 @@ BACK_OFF_S = 0.2  # delay after the server rejects an append
 DUTY_BACK_OFF_S = 2.0  # the same for maintenance rows; longer than a retry, so that reads get their turn
 ABSENCE_S = 30.0  # after this long without a reply, an instance may have missed a switchover and back (rule 28)
 NO_EPOCH = (
-    "the server lacks rows that this instance has seen, and is read-only: point the address at the primary, "
-    "make it writable, or restart this process"
+    "the server is read-only and lacks rows that this instance has already seen: point the address at the primary, "
+    "make the server writable, or restart this process"
 )
 LEASE_WAIT = (
-    "a write under a read_mostly prefix, or after a change of server, waits 1.1 s: use a timeout of 2 s or more"
+    "writes are delayed by 1.1 s if they are under a read_mostly prefix or the database server has just changed: "
+    "use a timeout of 2 s or more"
 )
 REMEMBERED_S = 1.0  # for this long, timeouts cite the last error even though statements succeed again
 
@@ -516,9 +517,13 @@ class Instance:
                 call.is_in_doubt = True
             elif call.is_sent:
                 self.calls.end(
-                    call, OutcomeUnknown(f"the log rows that may hold the request's result are gone: {ANY_OUTCOME}")
+                    call,
+                    OutcomeUnknown(
+                        f"the request's result is unknown because part of the log is no longer available: {ANY_OUTCOME}"
+                    ),
                 )
         if is_lost:
             raise ServerError(
-                "reloading, because the log lacks this copy's last row; if this recurs, restore the store"
+                "reloading the store, because the last row that this process applied is no longer in the log; "
+                "if this recurs, restore the store"
             )

@@ -21,7 +21,8 @@ __all__ = ["REPLACED", "Servers", "next_epoch"]
 
 LEAP = 1 << 32  # added to the version at a new epoch, if the database's clock is not above the version
 REPLACED = (
-    "the server is a former primary: point the address at the current one, or restart this process to switch back"
+    "the server is a former primary: point the address at the current primary, "
+    "or restart this process if you intend to switch back to this server"
 )
 
 

@@ -328,7 +328,10 @@ class Tables:
             b" FROM @.snapshots JOIN @.log USING (n) ORDER BY n DESC LIMIT 1"
         )
         if not fields:
-            raise ServerError("the store has no snapshot: wait for the restore to finish, or restore all of its tables")
+            raise ServerError(
+                "the store has no snapshot: if a restore is in progress, wait for it to finish; "
+                "otherwise restore all of the store's tables"
+            )
         number, row_hash, snapshot_id, pieces, summary = fields
         return Snapshot(int(number), a2b_base64(row_hash), int(snapshot_id), int(pieces), a2b_base64(summary))
 

@@ -14,8 +14,9 @@ __all__ = ["NO_MEMBER_THERE", "WRONG_GROUP", "Push", "Replies", "fields_of", "gr
 MAX_LINE = 1 << 16
 MALFORMED = "the member's reply is malformed"
 NO_MEMBER_THERE = (
-    "the server closed the connection or spoke another protocol: check that the member is running, that this is "
-    "its `redis` address, and whether it needs TLS"
+    "the server closed the connection or did not use the Redis protocol: "
+    "check that the member is running, that this is "
+    "its `redis` address, and that the client's TLS setting matches the member's"
 )
 WRONG_GROUP = "WRONGGROUP "
 NO_GROUPS = "ERR Syntax error in HELLO option"
@@ -37,7 +38,7 @@ def fields_of(reply: object) -> dict[bytes, Any]:
 def wrong_group(refusal: str) -> str | None:
     """If HELLO was rejected for naming the wrong group, return the explanation. Otherwise return None."""
     if refusal.startswith(NO_GROUPS):
-        return "this member belongs to a store with one group, or runs a release without groups"
+        return "this member belongs to a store with one group, or its release does not support multiple groups"
     return refusal.removeprefix(WRONG_GROUP) if refusal.startswith(WRONG_GROUP) else None
 
 

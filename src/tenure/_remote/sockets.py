@@ -83,7 +83,7 @@ def lookup(address: tuple[str, int]) -> list[Target] | OSError:
     try:
         records = unpatched("socket", "getaddrinfo")(*address, 0, socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:
-        return OSError(f"the name {address[0]} cannot be resolved: {error}")
+        return OSError(f"the host name {address[0]} cannot be resolved: {error}")
     return [(family, target) for family, _, _, _, target in records]
 
 
@@ -109,4 +109,4 @@ def checked(found: list[Target] | OSError) -> list[Target]:
 
 
 def too_slow(address: tuple[str, int]) -> TimeoutError:
-    return TimeoutError(f"the name {address[0]} was not resolved in time")
+    return TimeoutError(f"the host name {address[0]} was not resolved in time")

@@ -121,7 +121,10 @@ def check_deployment(**_: object) -> list[Any]:
     if local_member is None or len(local_member[1].members or ()) > 1:
         return []
     message = "The store has one member. Each machine that runs this project has separate locks, limits and sessions."
-    hint = "For several machines, list their members, or give a URL. For one machine, silence this check."
+    hint = (
+        "If you deploy to several machines, configure a member for each, "
+        "or set TENURE_URL to a tenure:// or postgresql:// URL. Otherwise, silence this check."
+    )
     return [checks.Warning(message, hint=hint, id="tenure.W002")]
 
 
@@ -152,10 +155,13 @@ def check_caches(**_: object) -> list[Any]:
             message = f"The cache {alias!r} stores sessions with fail_open, so a logout during an outage may be undone."
             problems.append(checks.Warning(message, hint="Give sessions a cache of their own.", id="tenure.W007"))
         if alias == "default" and cache.evictable is None and has_sessions(alias):
-            message = "The default cache stores the sessions, so none of its entries is evicted at a memory limit."
+            message = (
+                "The default cache stores the sessions, "
+                "so its entries will not be evicted when the store reaches its memory limit."
+            )
             hint = (
-                'Give sessions a cache of their own, and add "evictable": True to the OPTIONS of the default cache: '
-                "until then, the store keeps protecting it. To never evict entries, set that option to False."
+                'Give sessions a cache of their own, and add "evictable": True to the OPTIONS of the default cache. '
+                "Its entries stay protected until you do. If you never want them evicted, set that option to False."
             )
             problems.append(checks.Info(message, hint=hint, id="tenure.I001"))
     return problems

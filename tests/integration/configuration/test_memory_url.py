@@ -46,7 +46,7 @@ def test_each_process_has_one_store_and_says_once_that_it_keeps_nothing(tmp_path
     monkeypatch.setenv("TENURE_URL", "memory://")
     done = python("-c", PROGRAM, cwd=tmp_path)
     assert done.returncode == 0, done.stderr
-    assert done.stderr.count("keeps nothing") == 2  # the parent and the child
+    assert done.stderr.count("its data is lost") == 2  # the parent and the child
     assert list(tmp_path.iterdir()) == []
 
 
@@ -73,7 +73,7 @@ def test_a_mistyped_url_makes_no_directory(tmp_path, monkeypatch, value):
 
 
 def test_it_refuses_the_arguments_of_a_member():
-    with pytest.raises(InvalidArgument, match="describes a member"):
+    with pytest.raises(InvalidArgument, match="this argument configures a member"):
         tenure.open("memory://", cluster="shop")
 
 

@@ -72,7 +72,7 @@ def test_a_url_of_members_with_a_password_from_each_source(variables, caplog):
         with tenure.open() as store:
             assert store["visits"] == b"2"
         assert run("get", "visits") == (0, "2\n")
-        with pytest.raises(InvalidArgument, match="member_id: describes a member"):
+        with pytest.raises(InvalidArgument, match="member_id: this argument configures a member"):
             tenure.open(member_id=1)
 
 

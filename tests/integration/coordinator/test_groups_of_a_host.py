@@ -134,7 +134,7 @@ def test_what_reaches_only_the_first_group_says_so(caplog, tmp_path, groups):
             with tenure.connect(address, timeout=HANG_S) as store:
                 use(store)
                 use(store)
-            assert says("first_group_only", "its locks do not exclude")
+            assert says("first_group_only", "can acquire a lock that a ShardedCoordinator already holds")
 
         dump, url = str(tmp_path / "keys.rdb"), f"redis://{address}"
         for command, text in (

@@ -71,7 +71,7 @@ def test_without_a_majority_only_the_first_call_waits(caplog, compute_once):
         patient = cache_over(store, fail_open=True, compute_once=compute_once, timeout=math.inf)
         check_outage(patient)
         activity = activity_of(store._backend)
-        assert (caplog.text.count("caches miss"), activity.cache_outages.total) == (1, 1)
+        assert (caplog.text.count("cache reads will miss"), activity.cache_outages.total) == (1, 1)
         assert min(activity.cache_failed_reads.total, activity.cache_failed_writes.total) >= 5
         cluster.start_all()
         cluster.elect(1)

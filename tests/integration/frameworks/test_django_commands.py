@@ -185,7 +185,9 @@ def test_a_command_that_serves_a_request_starts_its_member(project, processes):
 
 def test_an_own_command_starts_its_member_unused_if_it_has_the_data(project, processes):
     variables = three_members("data")[0]
-    assert "starts member 1 only when it serves" in processes.run("python manage.py consume", project, variables)
+    assert "member 1 will not start until this command serves" in processes.run(
+        "python manage.py consume", project, variables
+    )
     assert not (project / "data").exists()
     processes.run("python -c 'import tenure; tenure.open().close()'", project, variables)
     assert "first use" not in processes.run("python manage.py consume", project, variables)

@@ -178,7 +178,7 @@ def test_g13_a_repeated_founding_is_shunned_until_it_is_recovered(tmp_path):
         shop.arguments[1] = list(usual)
         shop.start(1)
         with shop.wire(1) as wire:
-            wait_until(lambda: b"or recover it" in wire.call("GET", KEY))
+            wait_until(lambda: b"run `tenure recover` on the member" in wire.call("GET", KEY))
         shop.kill(1)
         shop.arguments[1] += recover(shop, 1)
         shop.start(1)

@@ -187,7 +187,7 @@ def test_a_store_that_one_login_owns_is_shared_after_reassign_owned(site):
     site.sql(f"CREATE ROLE {first} LOGIN IN ROLE app; CREATE ROLE {second} LOGIN IN ROLE app")
     site.sql(f"CREATE SCHEMA @ AUTHORIZATION {first}")
     site.open(url_of(site.server.port, first))["key"] = b"1"
-    with pytest.raises(Unauthorized, match="all your logins must belong to ROLE"):
+    with pytest.raises(Unauthorized, match="every database user that opens the store must be a member of ROLE"):
         site.open(url_of(site.server.port, second))
     site.sql(f"REASSIGN OWNED BY {first} TO app")
     assert site.open(url_of(site.server.port, second)).increment("key") == 2

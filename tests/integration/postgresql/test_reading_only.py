@@ -102,6 +102,6 @@ def test_without_an_epoch_an_instance_requires_the_last_row_that_it_saw(site):
         writer["key"] = b"new"
         reader = site.open(url)
         assert reader["key"] == b"new"
-    await_timeout("lacks rows that this instance has seen", reader.get, "key")
+    await_timeout("lacks rows that this instance has already seen", reader.get, "key")
     site.open(failover_pause_s=ENDLESS_S)  # it begins the epoch
     assert reader["key"] == b"old"

@@ -407,7 +407,7 @@ def test_an_unexpected_error_reaches_the_caller_and_counting_goes_on(connect, ca
     assert store.limit("k", 5, per=HOUR, exact=False)
     with pytest.raises(MemoryError):
         store.limit("k", 5, per=HOUR, timeout=HANG_S)
-    wait_until(lambda: "rate limits cannot be counted" in caplog.text, "it is logged")
+    wait_until(lambda: "cannot update the rate-limit counters" in caplog.text, "it is logged")
     assert reports[0] == "limits_uncounted"
     del store._backend.send_async
     wait_until(lambda: store.get(COUNTER) == b"1", "the count arrives")

@@ -39,7 +39,7 @@ def test_acquire_and_release_and_who_holds_it(store):
     assert (owner.host, owner.pid, owner.token) == (socket.gethostname(), os.getpid(), lock.token)
     assert abs(datetime.now(UTC) - owner.since) < timedelta(seconds=HANG_S)
     assert store.lock("expor").owner() is store.elected("export").owner() is None
-    with pytest.raises(LockHeld, match="another client has the lock 'export'") as caught:
+    with pytest.raises(LockHeld, match="another client holds the lock 'export'") as caught:
         lock.acquire(timeout=0)
     assert caught.value.code == "timeout"
     with ThreadPoolExecutor(1) as pool:

@@ -82,7 +82,11 @@ def test_it_waits_for_a_named_run_until_a_second_signal(start, connect, signals)
         (["jobs.py"], 2, "give a name such as shop.jobs"),
         (["json"], 1, "no schedule is declared"),
         (["jobs"], 1, "all schedules have take_part=False"),
-        (["jobs", "--name", "exprot"], 1, "no schedule is named 'exprot': choose among 'export', 'tick'"),
+        (
+            ["jobs", "--name", "exprot"],
+            1,
+            "no schedule is named 'exprot': the available schedules are 'export', 'tick'",
+        ),
     ],
 )
 def test_it_refuses_to_idle(start, arguments, code, text):

@@ -115,7 +115,7 @@ def test_a_damaged_record_is_reported_and_can_be_deleted(connect, caplog, due):
     store = connect()
     store[KEY] = b'{"due_ms": %b, "state": "running", "attempt": 1, "token": 1, "error": null}' % due
     runs, _ = collect(store, OFTEN)
-    wait_until(lambda: "does not hold the record of a schedule: delete it" in caplog.text, "the warning")
+    wait_until(lambda: "does not contain a valid schedule record: delete it" in caplog.text, "the warning")
     del store[KEY]
     assert runs.get(timeout=HANG_S)
 

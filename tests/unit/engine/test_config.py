@@ -169,7 +169,7 @@ def test_any_other_address_needs_credentials_or_the_insecure_setting(address):
 
 
 def test_a_name_is_no_numeric_address():
-    with pytest.raises(InvalidArgument, match="not a numeric address"):
+    with pytest.raises(InvalidArgument, match="not a numeric IP address"):
         check_listen_address("localhost", insecure=True, lacking=[])
 
 

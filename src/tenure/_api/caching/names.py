@@ -18,8 +18,8 @@ __all__ = ["default_names_of", "name_of"]
 
 MAIN = ("__main__", "__mp_main__")
 LINKED = (
-    "the script %s is a link, so the names of its cached functions depend on the path used, and an invalidation "
-    "may miss their results: give each a `name`"
+    "the script %s is a symbolic link, so the names of its cached functions depend on the path used to run it, and "
+    "invalidation may miss some results: pass an explicit `name` to `cached`"
 )
 
 

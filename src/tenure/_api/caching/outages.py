@@ -88,7 +88,10 @@ class Outage:
                     self._skips_reads = self._skips_writes = True
                 if self._began.setdefault(None, began) is began:
                     count(activity_of(data.backend).cache_outages)
-                    logger.warning("the store is not answering, so caches miss and store nothing: %s", error)
+                    logger.warning(
+                        "the store is not answering, so cache reads will miss and cache writes will be dropped: %s",
+                        error,
+                    )
                 self._probe_checked_at = 0.0
                 self._count_failure(data, writes=writes)
             raise

@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 __all__ = ["Ownership", "forget_owners"]
 
 OTHER_VALUES = (
-    "%s is not cached, since its captured values differ from the first closure with this name, whose results it would "
-    "get: pass these values as arguments, or give each closure its own `name`"
+    "%s is not cached, since it would get the results of an earlier closure that has the same name but different "
+    "captured values: pass these values as arguments, or give each closure its own `name`"
 )
 OTHER_LINE = (
     "%s on line %d is not cached, since it would share results with the same-named function on line %d: rename it, "

@@ -238,7 +238,7 @@ class Sender:
         self.silent_since = math.inf if is_answered else -math.inf
         if is_answered and self._has_warned:
             self._has_warned = False
-            problems.log(logger, logging.INFO, "rate limits are counted in the group again")
+            problems.log(logger, logging.INFO, "rate-limit counts are reaching the group again")
         return is_answered
 
     def _plan(self, batch: Batch) -> list[tuple[Batch, Steps[None]]]:
@@ -311,7 +311,7 @@ class Sender:
                 question.answer(error)
             return True
         if not self.is_closed and not isinstance(error, Closed):
-            self._report(f"rate limits cannot be counted in the group: {error}")
+            self._report(f"cannot update the rate-limit counters: {error}")
         self.silent_since = -math.inf
         if isinstance(error, Timeout | OutcomeUnknown):  # callers without a deadline time out when a write does
             questions = [waiter for waiter in (*questions, *self._questions.copy()) if not waiter.has_deadline]

@@ -205,7 +205,7 @@ class Attempt:
             listing = yield from self.look()
             if now_s() < asked + margin_s:
                 return listing
-        raise Timeout(f"the group is answering too slowly for the `ttl` of {self._terms}: retry, or increase `ttl`")
+        raise Timeout(f"the group is responding too slowly for the `ttl` of {self._terms}: retry, or increase `ttl`")
 
 
 def together(steps: list[Step]) -> Step:

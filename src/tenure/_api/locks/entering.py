@@ -26,7 +26,8 @@ __all__ = ["Entering"]
 
 MAX_TRYING = 8  # limits concurrent direct attempts, since each one lists the others' permits
 BLOCKS_ITS_HOLDERS = (
-    "waiting for this semaphore would block the thread that earlier callers need: use `async with aio.semaphore(...)`"
+    "waiting for this semaphore would block the event loop on which other tasks are holding or awaiting its permits: "
+    "use `async with aio.semaphore(...)`"
 )
 
 

@@ -43,7 +43,9 @@ L = TypeVar("L", Loss, AsyncLoss)
 P = ParamSpec("P")
 R = TypeVar("R")
 
-ACQUIRED_INSIDE = "stays held after its `with`, because it was acquired again inside: call `release` for that `acquire`"
+ACQUIRED_INSIDE = (
+    "stays held after its `with` block, because `acquire` was called inside the block: add a matching `release`"
+)
 BLOCKS_ITS_HOLDER = "waiting for this lock would block the thread that its holder needs: use `async with aio.lock(...)`"
 LEAVING_S = 3.0  # how long a caller waits for a release before leaving it to the background thread
 NOT_HELD = "this lock object is not held: call `release` once for each `acquire`"
@@ -147,7 +149,10 @@ class LockObject(Generic[L]):
         if is_inside or (block.was_acquired() and caller.is_like(block.caller)):
             if not holder.was_warned:
                 holder.was_warned = True
-                message = f"{terms} is being acquired by its own holder: only `with` on the same object is reentrant"
+                message = (
+                    f"{terms} is being acquired by its own holder, which may deadlock: "
+                    "only `with` on the same object is reentrant"
+                )
                 logger.warning("%s", message)
                 problems.report(terms.backend, "lock_waits_for_itself", terms.name, message, lasting=False)
         elif blocks and block.needs_thread_of(caller):
@@ -491,9 +496,12 @@ def check_decorated(function: Callable[..., object], *, is_async: bool, call: st
     This applies to generator functions, and to coroutine functions decorated with a blocking lock.
     """
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        problem = "a generator's body only runs after the call has returned: use `with` inside it"
+        problem = (
+            "cannot decorate a generator function, because its body runs after the call has returned: "
+            "use `with` inside it"
+        )
     elif inspect.iscoroutinefunction(function) and not is_async:
-        problem = f"decorate a coroutine function with `store.aio.{call}`"
+        problem = f"a coroutine function must be decorated with `store.aio.{call}`"
     else:
         return
     raise InvalidArgument(f"function: {problem}", field="function")

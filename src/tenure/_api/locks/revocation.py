@@ -26,9 +26,11 @@ __all__ = ["MAX_TOKEN", "check_arguments", "revoke", "revoke_async"]
 MAX_TOKEN = (1 << 63) - 1
 TOO_EARLY = (
     "the store's feature level does not support revocation yet: upgrade all members and wait for "
-    "`upgrade_trial_s`. In PostgreSQL, upgrade all instances and run `tenure postgresql upgrade`"
+    "`upgrade_trial_s` to elapse. With PostgreSQL, upgrade all instances and run `tenure postgresql upgrade`"
 )
-NO_FORCE = "it runs a release that cannot free a lock by force: upgrade all members, or revoke without force"
+NO_FORCE = (
+    "the leader is running a release that cannot free a lock by force: upgrade all members, or revoke without force"
+)
 
 
 def check_arguments(token: object, force: object) -> None:
@@ -80,7 +82,7 @@ def explaining_refusals(force: bool) -> Iterator[None]:
     except TenureError as error:
         if refuses_notes(error):
             cause = "the leader does not recognize the request" if isinstance(error, InvalidArgument) else error
-            raise Refused(f"{cause}. Probably {NO_FORCE if force else TOO_EARLY}") from error
+            raise Refused(f"{cause}. The likely cause is that {NO_FORCE if force else TOO_EARLY}") from error
         raise
 
 

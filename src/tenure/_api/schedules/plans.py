@@ -43,7 +43,7 @@ class Plan:
         time_limit: Duration | None = None,
     ) -> None:
         if not isinstance(name, str) or not 0 < len(commands.key_bytes(name)) <= MAX_NAME_BYTES:
-            raise InvalidArgument(f"name: expected text of 1 to {MAX_NAME_BYTES} bytes", field="name")
+            raise InvalidArgument(f"name: expected a string of 1 to {MAX_NAME_BYTES} bytes", field="name")
         commands.bounded_ms("ttl", commands.duration_ms("ttl", ttl))
         self.name = name
         self.key = RECORDS + name.encode()

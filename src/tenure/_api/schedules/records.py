@@ -29,7 +29,10 @@ MAX_DATE_MS = 253_000_000_000_000  # shortly before the year 10000, the limit of
 RECORD_BYTES = 416
 OPTIONAL_NUMBERS = ("since_ms", "succeeded_ms", "duration_ms", "failures", "failures_in_a_row", "handed_back")
 RETRY_S = 0.5
-FULL = "its record does not fit, since the store has reached max_memory_bytes: delete keys, or raise the limit"
+FULL = (
+    "the schedule's state cannot be saved, because the store has reached max_memory_bytes: delete keys, "
+    "or raise the limit"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +115,7 @@ class Record:
         if record is None or not all(
             0 <= (getattr(record, name) or 0) < MAX_DATE_MS for name in ("due_ms", *OPTIONAL_NUMBERS)
         ):
-            raise InvalidArgument(f"the key {key!r} does not hold the record of a schedule: delete it")
+            raise InvalidArgument(f"the key {key!r} does not contain a valid schedule record: delete it")
         return record
 
 

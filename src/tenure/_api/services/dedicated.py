@@ -66,11 +66,11 @@ def choose(names: Collection[str]) -> set[str]:
     if not known:
         raise InvalidArgument("no schedule is declared: the imported modules must call `store.every`")
     if unknown := set(names) - known:
-        raise InvalidArgument(f"no schedule is named {listed(unknown)}: choose among {listed(known)}")
+        raise InvalidArgument(f"no schedule is named {listed(unknown)}: the available schedules are {listed(known)}")
     for name, schedule in declared if names else ():
         (schedule.start if name in names else schedule.stop)()
     if not (chosen := {name for services in in_use.copy() for name in services.started_schedules()}):
-        raise InvalidArgument(f"all schedules have take_part=False: choose among {listed(known)} with --name")
+        raise InvalidArgument(f"all schedules have take_part=False: use --name to select from {listed(known)}")
     return chosen
 
 

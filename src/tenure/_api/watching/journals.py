@@ -35,7 +35,10 @@ if TYPE_CHECKING:
 
 __all__ = ["ChangeReader", "JournalSleep"]
 
-BEYOND = "this position is beyond the store's version, as after a restore: take a snapshot, and watch from its version"
+BEYOND = (
+    "this position is beyond the store's version, possibly because the store was restored: take a snapshot, "
+    "and watch from its version"
+)
 FORGOTTEN = "the requested changes are no longer kept: take a snapshot, and watch from its version"
 PAGE = 1000
 WAIT_S = 3.0  # how long the leader keeps a query for changes open
