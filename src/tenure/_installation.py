@@ -39,7 +39,7 @@ def get_include() -> str:
         FileNotFoundError: this installation has no C interface, as on systems other than Linux.
     """
     package = Path(__file__).resolve().parent
-    for folder in (package.parent, package.parent.parent / "cython"):  # the second is for an editable installation
+    for folder in (package.parent, package.parent.parent / "cython"):  # editable installs use `cython/`
         if (folder / "tenure" / "capi.hpp").is_file():
             return str(folder)
     raise FileNotFoundError(

@@ -27,7 +27,7 @@ Duration: TypeAlias = "float | timedelta"  # numbers are in seconds
 
 NS = 1_000_000_000
 GRANTS_WANTED_S = 10  # how long a follower keeps requesting grants after a read that it could not serve locally
-MAX_PROMISE_NS = 10 * NS  # the longest promise that a member makes, whatever its leader asks for
+MAX_PROMISE_NS = 10 * NS  # caps a member's promise not to vote, even if its leader asks for more
 MAX_RATE_DENOMINATOR = 1000
 # Upper bounds that keep the compiled host's integers from overflowing.
 MAX_SECONDS = 1e9
@@ -351,7 +351,7 @@ class Config:
             raise refuse(field, f"{seconds} s is more than {MAX_TICKS} ticks (tick_s is {self.tick_s} s)")
 
     def _fit_frames(self) -> None:
-        """Shrink the default frame size to fit the queue, so that settings of the first release stay valid."""
+        """Shrink the default frame size to fit the queue, so that settings written for the first release stay valid."""
         if self.max_frame_bytes == USUAL_FRAME_BYTES and self.max_queued_bytes >= FORMER_FRAME_BYTES:
             object.__setattr__(self, "max_frame_bytes", min(self.max_queued_bytes, USUAL_FRAME_BYTES))
 
@@ -412,7 +412,7 @@ class Config:
 
     @property
     def promise_ns(self) -> int:
-        """The promise that a leader asks for, in nanoseconds; 0 without leases."""
+        """How long a leader asks its followers not to vote for another member, in nanoseconds; 0 without leases."""
         if self.reads == "read_index":
             return 0
         if self.promise_s is not None:
@@ -421,7 +421,7 @@ class Config:
 
     @property
     def lease_ns(self) -> int:
-        """The lease that one quorum reply grants, in nanoseconds, before the clock's granularity is subtracted."""
+        """The length of the leader's lease in nanoseconds, before the clock's granularity is subtracted."""
         rate = self.clock_rate_bound
         return self.promise_ns * (rate.denominator - rate.numerator) // (rate.denominator + rate.numerator)
 

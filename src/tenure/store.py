@@ -50,9 +50,9 @@ class Store(KeyValue):
 
     engine: _StoreEngine
     coordinator: Coordinator
-    # `tenure.open` sets these two.
+    # The next two attributes are set by `tenure.open`.
     _before_close: Callable[[], None] | None = None  # stops whatever depends on the member; idempotent
-    _lasting_handle: Callable[[], ReadHandle] | None = None  # its handles stay valid when the member is reopened
+    _lasting_handle: Callable[[], ReadHandle] | None = None  # its result stays valid if the member is reopened
 
     def __init__(self, engine: NativeEngine) -> None:
         """Take ownership of `engine`, whose state machine must be a `KeyValueMachine`.

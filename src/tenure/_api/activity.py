@@ -21,7 +21,7 @@ MAX_TOTAL = 2**62
 
 
 class Activity:
-    """The event counters of one backend in this process. The counters only grow.
+    """The event counters of one backend in this process. The counters never decrease.
 
     Attributes:
         cache_outages: outages that caches have encountered.

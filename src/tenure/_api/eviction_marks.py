@@ -1,8 +1,8 @@
 """Stores *marks*, which record whether the keys in a cache's database may be evicted. Thread-safe.
 
-A leader running release 01a181e4 rejects new marks and ignores existing ones. That release has an older kind of mark,
-which permanently restricts eviction to the marked databases. The older mark is therefore only sent after such a leader
-has rejected a cache write.
+A leader running release 01a181e4 refuses to store these marks, and ignores any that are already stored. That release
+has an older kind of mark, which permanently restricts eviction to the marked databases. The older mark is therefore
+only sent after such a leader has rejected a cache write.
 """
 
 from __future__ import annotations

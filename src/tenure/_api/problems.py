@@ -73,7 +73,7 @@ class Problem(NamedTuple):
 
 
 def listed(backend: Backend, timeout_s: float | None = None) -> list[Problem]:
-    """Return the problems that the processes of the group currently report."""
+    """Return the problems currently reported by any process that uses the group."""
     reply = backend.query(holders_command(PREFIX, PREFIX[:-1] + b";"), timeout_s)
     return [problem for element in reply if (problem := problem_of(held_from(element))) is not None]
 

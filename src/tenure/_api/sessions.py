@@ -101,7 +101,7 @@ class Session:
         return deduplication.encode_for_client(self._id, number, oldest, request)
 
     def _next_numbers(self, ticket: list[int]) -> tuple[int, int]:
-        self._last = number = self._last + 1  # add no calls before the next line: a signal handler could run in them
+        self._last = number = self._last + 1  # no calls between this line and the next, or a signal handler may run
         self._open[number] = math.inf
         ticket += (number,)
         oldest, now = self._oldest, now_s()

@@ -206,7 +206,8 @@ class InstanceBackend(Backend):
     def allow_all_kinds(self) -> tuple[int, int, bool]:
         """Upgrade the store, so that it allows every kind of change that this release can write (rules 24 and 28).
 
-        Returns the highest allowed kind of effect before and after, and whether the upgrade allowed seamless epochs.
+        Returns three values: the highest kind of effect allowed before the upgrade, the highest allowed after it, and
+        whether the upgrade enabled seamless epochs.
         """
         instance, deadline, states = self.instance, now_s() + self._timeout_s, list[tuple[int, bool, bool]]()
         while not states or not states[-1][2]:

@@ -113,7 +113,7 @@ class Call:
 
     @property
     def is_forsaken(self) -> bool:
-        """Whether the caller has given up, and waits at most for the request to be cancelled."""
+        """Whether the caller has given up on the result. It may still be waiting for the request to be cancelled."""
         return self.forsaken_at != math.inf
 
     def end(self, outcome: bytes | TenureError) -> None:
@@ -170,7 +170,10 @@ class Calls:
         self.end(call, answer.value if answer.status == Status.DONE else call.error_for(answer.status))
 
     def forsake(self, call: Call) -> None:
-        """Record that the caller has given up. An unsent call ends now; the next row cancels a sent one."""
+        """Record that the caller has given up.
+
+        If the request has not been sent, the call ends immediately. Otherwise the next row cancels it.
+        """
         call.forsaken_at, call.due_at = min(call.forsaken_at, now_s()), 0.0
         if not call.is_sent and not call.is_over():
             self.end(call, call.late(""))

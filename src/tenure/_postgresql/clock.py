@@ -51,7 +51,7 @@ class GroupTime:
     Attributes:
         skew_ms: the skew to record in this process's next row.
         is_known: whether there is a valid reading. Without one, the estimates are meaningless.
-        asked_ns: when the statement that made the last reading was sent, by the lease clock.
+        asked_ns: the lease clock's time just before the database's clock was last queried.
     """
 
     def __init__(self) -> None:

@@ -133,7 +133,7 @@ class Copy:
         self.left, self.driver = None, self.shown
 
     def confirm(self, sent: Instant) -> None:
-        """Record that the copy was up to date at `sent`, and extend its read leases from then (rule 12)."""
+        """Record that the copy was up to date at the time `sent`, and extend its read leases accordingly (rule 12)."""
         assert self.ledger is not None
         self.shown.confirm(*sent)
         self.leases.publish(self.ledger, self.shown, sent)

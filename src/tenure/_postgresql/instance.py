@@ -52,8 +52,8 @@ logger = get_logger("tenure.postgresql")
 
 FIRST_RETRY_S, LAST_RETRY_S = 0.02, 1.0
 BACK_OFF_S = 0.2  # delay after the server rejects an append
-DUTY_BACK_OFF_S = 2.0  # the same for maintenance rows; longer than a retry, so that reads get their turn
-ABSENCE_S = 30.0  # after this long without a reply, an instance may have missed a switchover and back (rule 28)
+DUTY_BACK_OFF_S = 2.0  # delay after a rejected maintenance row; exceeds the retry delay, so that reads can run
+ABSENCE_S = 30.0  # after this long without a reply, the primary may have changed and changed back (rule 28)
 NO_EPOCH = (
     "the server is read-only and lacks rows that this instance has already seen: point the address at the primary, "
     "make the server writable, or restart this process"
@@ -272,7 +272,7 @@ class Instance:
         return self.author.offer(own)
 
     def _may_write_unasked(self) -> bool:
-        """Whether the instance may append a row without a pending write, for an epoch, a read lease or an expiry."""
+        """Whether the instance may append a row that no caller asked for, to record an epoch, a lease or an expiry."""
         return self.installer.is_writable and now_s() >= self._duty_at
 
     def _needs_epoch(self) -> bool:

@@ -42,9 +42,9 @@ class Servers:
     async def check(self, tables: Tables, server: Server, own: Ledger | None) -> None:
         """Raise `ServerError` if `server`, which `tables` is connected to, is a former primary.
 
-        `own` is the ledger of this process's copy of the store. A promoted or restored server may lack the copy's last
-        row too. But its last epoch was written elsewhere, or is later than the copy's. A former primary still has an
-        older epoch that it wrote itself.
+        `own` is the ledger of this process's copy of the store. A missing row does not identify a former primary,
+        because a promoted or restored server can lack the copy's last row too. The server's last epoch tells them
+        apart: only on a former primary is that epoch both older than the copy's and written by the server itself.
         """
         if own is None or is_same(server, own.epoch.server):
             return

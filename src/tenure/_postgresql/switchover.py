@@ -41,7 +41,7 @@ class Switchover:
         if not is_read_only:
             self._pause_s = self._due_at = 0.0
         elif now_s() >= self._due_at and (self._task is None or self._task.done()):
-            is_first = now_s() > self._due_at + LAST_PAUSE_S and not self._is_slow  # or first after being idle
+            is_first = now_s() > self._due_at + LAST_PAUSE_S and not self._is_slow  # also true after an idle period
             self._task = background().spawn(self._search_once())
             if is_first:
                 await asyncio.wait([self._task], timeout=WAIT_S)

@@ -157,7 +157,7 @@ class Reply(NamedTuple):
             yield data[start:offset]
 
     def posts(self) -> list[Post]:
-        """Return the other instances' posts, without those that need a later release."""
+        """Return the other instances' posts, omitting those that need a later release."""
         return [post for encoded in self.posted.split(b",") if encoded and (post := Post.decode(a2b_base64(encoded)))]
 
 

@@ -74,13 +74,15 @@ def encoded_map(store: str, addresses: str, listings: Sequence[Listing], viewer:
         master, *replicas = members = listing.members or [(own[0], 0)]
         owned, master_id = slots_of(group, len(listings)), node_id(master, group)
         failed += len(owned) * listing.has_failed
-        slots.append([owned[0], owned[-1], *([one[0].encode(), one[1], node_id(one, group)] for one in members)])
-        described = [shard_node(one, group, listing, viewer, is_master=one == master) for one in members]
+        slots.append(
+            [owned[0], owned[-1], *([member[0].encode(), member[1], node_id(member, group)] for member in members)]
+        )
+        described = [shard_node(member, group, listing, viewer, is_master=member == master) for member in members]
         shards.append({b"slots": [owned[0], owned[-1]], b"nodes": described})
         nodes.append(node_line(master, own, group, b"master -") + b" %d-%d\n" % (owned[0], owned[-1]))
         if group == viewer.group and own not in members:  # clients expect a line with `myself`
             replicas.append(own)
-        nodes += [node_line(one, own, group, b"slave " + master_id) + b"\n" for one in replicas]
+        nodes += [node_line(member, own, group, b"slave " + master_id) + b"\n" for member in replicas]
     # Always report "ok". Otherwise ioredis would also reject keys in the healthy groups.
     info = {"state": "ok", "slots_assigned": SLOTS, "slots_ok": SLOTS - failed, "slots_pfail": 0, "slots_fail": failed}
     info |= {"known_nodes": len(nodes), "size": len(listings), "current_epoch": len(listings)}

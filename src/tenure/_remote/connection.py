@@ -26,7 +26,7 @@ __all__ = ["Connection"]
 T = TypeVar("T")
 
 READ_BYTES = 1 << 16
-WRITE_BYTES = 1 << 16  # TLS reports no progress within one write
+WRITE_BYTES = 1 << 16  # write in chunks, since TLS does not report partial progress
 FRESH_S = 0.02  # skip the liveness check if a connection was used this recently
 
 

@@ -82,7 +82,7 @@ class GroupView:
             seen[self._own_id] = Seen.SILENT if own_identity is None else own
         answering = [id for id in sorted(seen) if seen[id] > Seen.SILENT]
         trusted = {id: identities[id] for id in sorted(seen) if not is_shunned(self._group, identities[id], replaced)}
-        cluster = self._cluster({id: one for id, one in trusted.items() if one}, seen)
+        cluster = self._cluster({id: identity for id, identity in trusted.items() if identity}, seen)
         usable = tuple(id for id, identity in trusted.items() if not identity or identity == cluster)
         best = max((seen[id] for id in usable), default=Seen.SILENT)
         self._is_led = best >= Seen.FOLLOWING

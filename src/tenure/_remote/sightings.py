@@ -82,7 +82,7 @@ class Observer:
     def __init__(self, address: Address, share: Share, contact: Contact, report: Callable[[Sighting], None]) -> None:
         self._address, self._share, self._contact, self._report = address, share, contact, report
         self._is_foreign = False  # stays set until a handshake succeeds: going silent does not make an address safe
-        self._identity: int | None = None  # kept during silence for the same reason
+        self._identity: int | None = None  # likewise kept while the member is not responding
 
     async def run(self) -> None:
         """Report after each answer and each failure, until the task is cancelled."""

@@ -1,4 +1,8 @@
-"""The Django app. It starts the member and schedules only in servers, and manages jobs' database connections."""
+"""The Django app configuration.
+
+In server processes, the app starts the member and runs the scheduled jobs. It also manages the jobs' database
+connections.
+"""
 
 from __future__ import annotations
 
@@ -86,7 +90,10 @@ def with_fresh_connections(call: Callable[[Run], Any], run: Run) -> Any:
 
 
 async def awaited_with_fresh_connections(awaitable: Awaitable[object]) -> None:
-    """Await a job, closing stale connections before and after in asgiref's long-lived thread, where queries run."""
+    """Await a job, and close stale database connections before and after it.
+
+    The connections are closed in asgiref's long-lived thread, since that is where async queries run.
+    """
     await sync_to_async(close_old_connections)()
     try:
         await awaitable

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Captures", "values_of"]
 
-OWN_STORE = object()  # placeholder for the cache's own store, whose data is the same for closures that share results
+OWN_STORE = object()  # replaces the cache's own store among the captured values, so that it always compares equal
 MAX_ITEMS = 10_000  # size limit for comparing by content, which takes a few microseconds per item
 ITEM_CHARACTERS = 128  # this much text counts as one item
 
@@ -47,7 +47,10 @@ def has_comparable_content(value: object) -> bool:
 
 
 def content_of(value: object) -> bytes | None:
-    """Return a digest of `value`, b"" if it can only be compared with `==`, or None if only by identity."""
+    """Return a digest of `value`.
+
+    Returns b"" if the value must be compared with `==` instead, or None if it must be compared by identity.
+    """
     content = None
     try:
         if has_comparable_content(value):

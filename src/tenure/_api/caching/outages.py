@@ -120,7 +120,8 @@ class Outage:
             if data.backend.is_closed():
                 return
             if type(error) in data.backend.traits.read_only_errors:
-                # The database answers, so calls fail without waiting. More probes would only keep it awake.
+                # The database is read-only but responsive, so writes fail fast anyway. Further probes would only
+                # prevent it from suspending when idle.
                 self._skips_reads = self._skips_writes = False
                 self._probe_checked_at = 0.0
                 return

@@ -34,7 +34,9 @@ Scope = tuple[str, ...]
 
 
 class Load(NamedTuple):
-    """The same-named functions that one execution of a file defined. A reload keeps the globals, but not the spec.
+    """Records the functions with a given name that were defined during one execution of a file.
+
+    Reloading a module reuses its globals but replaces its `__spec__`, so both are needed to identify an execution.
 
     Attributes:
         variables: the id of the module's globals. A reference would keep them alive.

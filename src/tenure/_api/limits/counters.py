@@ -55,7 +55,7 @@ Steps: TypeAlias = "Generator[bytes | tuple[Read, list[bytes]], Any, T]"  # yiel
 Batch: TypeAlias = "dict[Window, list[Question]]"
 
 SMALL_PART = 64  # a refused request may still be counted if it costs at most 1/64 of the limit
-MAX_CONFLICTS = 12  # more than a small limit allows in total, so only busy, large limits reach this
+MAX_CONFLICTS = 12  # exceeds the total requests allowed by a small limit, so only large, busy limits reach it
 
 
 def perform(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
@@ -173,8 +173,8 @@ def count_together(batch: Batch, grant: Grant) -> Steps[None]:
 def count_carefully(window: Window, questions: list[Question], grant: Grant) -> Steps[None]:
     """Read a window's counter, and count only the questions that fit, by compare-and-set.
 
-    Far from the limit, or after `MAX_CONFLICTS` conflicts, this falls back to `count_together`. Afterwards the window's
-    end is known, if its counter exists.
+    Far from the limit, or after `MAX_CONFLICTS` conflicts, this falls back to `count_together`. If the counter exists,
+    this also determines when the window ends.
     """
     if window.unconfirmed():
         yield from count_together({window: []}, grant)
@@ -237,7 +237,7 @@ def confirm(window: Window, count: int, sent: int, counted: list[Question], gran
     window.others = count - confirmed - (cost_of(counted) if counted else 0)
     window.confirmed, window.grant, window.seen_at = confirmed, grant, now
     for question in counted:
-        # Already allowed locally; do not report it twice.
+        # The caller stopped waiting and allowed this request locally. Avoid counting it a second time.
         if question.has_passed and window.unconfirmed() >= question.cost:
             window.confirmed += question.cost
             continue

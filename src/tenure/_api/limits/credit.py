@@ -50,7 +50,7 @@ RENEW_S = 8.0  # the renewal interval, and the longest time between two reviews
 REVIEW_S = 1.0  # the shortest time between two reviews
 LISTED_PER_S = 16  # reviews are paced to list about this many locks a second, to avoid flooding the group
 IDLE_S = 30.0  # credit is released after this long without requests
-MAX_RESERVATIONS = 2  # unused reservations to track; each attempt in an outage adds one, but they expire anyway
+MAX_RESERVATIONS = 2  # how many unused reservations to track; any more, left by retries in an outage, just expire
 NO_CREDIT = "cannot reserve a local share of the rate limits, so every request goes to the group: %s"
 GRACE_S = 0.05  # time for callers that read a grant just before it was lowered to finish using it
 

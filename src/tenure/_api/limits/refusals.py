@@ -4,8 +4,8 @@ A process publishes a limit by posting a *notice*: a lock that no client waits f
 admin page lists these locks. Notices are throttled, because refusals come in floods and clients control the keys.
 
 Not every refusal reaches `note_refusal`: the limiter's compiled fast path (`LimitShortcut`) only counts its refusals.
-But that path handles neither the first refusal in a limit's time window, nor one whose cached count is more than half a
-second old. So a limit that keeps refusing still gets here about twice a second.
+However, the fast path is skipped for the first refusal in each window, and whenever the cached count is more than half
+a second old. `note_refusal` is therefore still called about twice a second while a limit keeps refusing requests.
 """
 
 from __future__ import annotations

@@ -222,7 +222,7 @@ class Sender:
 
     async def _round(self, batch: Batch) -> bool:
         """Send the counts and questions of one batch. Returns whether the group has answered all requests."""
-        self.unsent.difference_update(batch)  # before reading the counts, so that later requests requeue the window
+        self.unsent.difference_update(batch)  # done first, so that a request arriving now requeues its window
         if not (jobs := self._plan(batch)):
             return True
         self.silent_since = min(self.silent_since, now_s())

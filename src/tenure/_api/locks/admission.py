@@ -1,10 +1,10 @@
 """`Attempt`: the algorithm for acquiring semaphore permits, which uses only plain locks.
 
 A *permit* is a lock with a unique name: the semaphore's name, a zero byte, the caller's *size* (the number of permits
-that it allows) and a random number. The caller first takes its permit and then lists all permits. It enters if fewer
-than *size* permits are ahead of its own. This is safe because, among callers that are inside at the same time, the last
-to take its permit has seen all the others. A listing omits a permit only once its expiry is in the log, so the callers'
-TTLs and delays do not matter. Callers that take their permits together share one listing.
+that it allows) and a random number. The caller first takes its permit and then lists all permits. The caller is
+admitted if fewer than *size* permits are ahead of its own. This is safe because, among callers that hold permits at the
+same time, the last to take its permit has seen all the others. A listing omits a permit only once its expiry is in the
+log, so the callers' TTLs and delays do not matter. Callers that take their permits together share one listing.
 
 The *queue* is one more lock, whose name ends with the zero byte. Callers that find the semaphore full, or the queue
 taken, wait for that lock; see `waitlists`.

@@ -255,7 +255,7 @@ class Lock(LockObject[Loss]):
             timeout: seconds to wait for an answer. Defaults to the store's timeout (normally 10 s).
 
         Returns:
-            Whether that holder had the lock. If not, nothing was changed.
+            Whether the lock was held with that token. If not, nothing was changed.
 
         Raises:
             Refused: the leader or the store's feature level is too old, for example just after an upgrade.
@@ -275,7 +275,7 @@ class Lock(LockObject[Loss]):
             The lock itself. On failure, this method raises an exception instead of returning False.
 
         Raises:
-            LockHeld: another client still has the lock after `timeout`. It is a subclass of `Timeout`.
+            LockHeld: another client still holds the lock after `timeout`. It is a subclass of `Timeout`.
             Timeout, OutcomeUnknown: the group still had not answered a second after `timeout`. The lock is not held.
         """
         self._enter(Entry(), self._deadline(timeout), reenters=False)

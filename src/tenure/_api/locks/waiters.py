@@ -51,7 +51,7 @@ class Waiter:
         return self._is_answered
 
     def answer(self, outcome: Acquisition | Exception | None) -> None:
-        """Deliver the outcome and wake the caller, or release the permit if it has left. Background thread only."""
+        """Deliver the outcome and wake the caller, or release the permit if the caller left. Background thread only."""
         if not self._is_answered:
             self.outcome = outcome
         if self._is_answered:  # check again: a caller that left just now may have missed the outcome
@@ -62,7 +62,10 @@ class Waiter:
         self.notifier.notify()
 
     def collect(self) -> Acquisition | Exception | None:
-        """Take the outcome; later calls return None. Used by the caller, or by the background thread if it hangs."""
+        """Remove and return the outcome, so that later calls return None.
+
+        Normally the waiting caller collects its outcome. If that caller hangs, the background thread does so instead.
+        """
         return self.outcome if self._uncollected.pop(None, False) else None
 
     def leave(self) -> None:

@@ -46,9 +46,9 @@ __all__ = ["Waitlist", "waitlist_of"]
 
 QUEUE_TTL_S = 3.0  # the longest that a dead or hung waiter at the head of the queue can delay the others
 FIRST_POLL_S, MAX_POLL_S, POLL_GROWTH = 0.002, 0.05, 1.5
-# Each party's turn in the queue costs several round trips, so fewer and larger parties are cheaper. After a party has
-# joined the queue, the next one first collects new waiters: GATHER_S for each of this process's parties in the queue,
-# and MAX_GATHER_S at most.
+# Each party's turn in the queue costs several round trips, so fewer and larger parties are cheaper. After one party has
+# joined the queue, the next party therefore pauses to collect more waiters. The pause is GATHER_S for each party that
+# this process has in the queue, up to MAX_GATHER_S.
 GATHER_S, MAX_GATHER_S = 0.002, 0.02
 TRYING_S = 0.25  # how long new waiters wait for earlier callers to finish their direct attempts
 MAX_DOUBLINGS = 6

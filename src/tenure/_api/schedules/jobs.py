@@ -44,8 +44,10 @@ class Run:
         due: when the run was due. This is the same for all attempts.
         attempt: the attempt number, which is above 1 if earlier attempts were interrupted.
         token: the fencing token, higher than that of every earlier run and attempt.
-        lost: set once another run may start, because this process has lost contact or the time limit has passed.
-        stopping: set when the function should return, because the schedule is stopping or the time limit has passed.
+        lost: an event that is set when this run is no longer guaranteed to be the only one, because this process has
+            lost contact with the group or the time limit has passed.
+        stopping: an event that is set when the function should return, because the schedule is stopping or the time
+            limit has passed.
     """
 
     due: datetime
@@ -123,9 +125,9 @@ class Job:
     def _was_broken_by_exit(self, error: BaseException | None) -> bool:
         """Whether `error` was caused by the process shutting down, rather than by the function itself.
 
-        Once the main thread has ended, Python rejects new work in thread pools, and later new threads too. A server
-        ends the application's lifespan even earlier, which can cause any kind of error, for example from a closed
-        database.
+        Once the main thread has ended, Python rejects new work in thread pools, and later also refuses to start
+        threads. A server ends the application's lifespan even earlier, which can cause any kind of error, for example
+        from a closed database.
         """
         if lifespans().has_stopped_since(self._began_at):
             return True

@@ -1,4 +1,4 @@
-"""`Reports`: reports the runs of one schedule that are skipped, late or too long.
+"""`Reports`: warns when a schedule's runs are skipped, start late, or take too long.
 
 A report goes to the log, and is published in the store as a *problem*, which the status and the metrics show. Only
 tenure's background thread runs this code.

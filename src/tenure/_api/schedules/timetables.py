@@ -120,7 +120,7 @@ def timetable_of(every: object, zone: tzinfo) -> Timetable:
 
 
 def next_daily(at: time, zone: tzinfo, after: int) -> int:
-    """Return the first instant after `after` at which the time of day in `zone` is `at`.
+    """Return the next occurrence of the time of day `at` in `zone`, later than the instant `after`.
 
     There is exactly one such instant a day, even when the clocks change: a repeated time counts only the first time,
     and a skipped time is shifted.

@@ -2,7 +2,8 @@
 
 Each field is published as a *notice*: a lock in the store that no client waits for. The lock is named after the field's
 key. Its *note*, a text that is stored with a lock, describes the field. A process lists the notices first, and writes
-only those that are missing, different or about to expire. So the writes do not grow with the number of processes.
+only those that are missing, different or about to expire. The number of writes therefore does not grow with the number
+of processes.
 
 The leader never evicts a key that has such a notice (`_store/state/settings_in_use.pxd`).
 """

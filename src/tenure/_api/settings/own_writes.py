@@ -1,8 +1,8 @@
 """Lets a process read its own writes from its settings objects (see `store.settings`).
 
 A *settings object* has fields that mirror the keys below a prefix. A write to such a key returns only once the object
-shows the new value. The writer waits, so that reading a field never has to. Without settings objects, a write only
-checks that their registry, `followers`, is empty.
+shows the new value. The writer waits, so that reading a field never has to. If there are no settings objects, the only
+cost to a write is checking that `followers` is empty.
 """
 
 from __future__ import annotations

@@ -4,8 +4,9 @@ A *replica* is a copy of the store in this machine's memory, which a Raft member
 Its *journal* is its list of recent changes. A *cursor* is a position in that list: the store's *version*, which grows
 with each write, and an index among that version's changes. A *page* is one batch of changes.
 
-Several processes may share a member that one of them runs. When another process takes over, the replica is replaced.
-This code runs only on tenure's background thread, or on a helper thread while the background thread is idle.
+With `shared=True`, one process runs the member on behalf of the others. If a different process takes over, the replica
+is replaced. This code runs only on tenure's background thread, or on a helper thread while the background thread is
+idle.
 
 A cursor beyond the store's version is rejected: it refers to different data, such as from before a restore, and the
 watcher would miss every change until the store caught up. A lagging replica looks the same, so the cursor is only
