@@ -28,7 +28,7 @@ cdef void member_status_changed(Member* m) noexcept nogil
 cdef void member_peer_fell_silent(Member* m, uint64_t peer) noexcept nogil
 cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept nogil
 # Starts one quorum read (ReadIndex) on behalf of `count` client reads. With 0, it is not counted, and asks for no grant.
-# Returns False if the read was refused, which the caller has then been told.
+# Returns False if the read was refused; `caller` has then received the error.
 cdef bint member_read_batch(Member* m, const Caller* caller, uint64_t count, int64_t now_ns) noexcept nogil
 cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept nogil
 # Call when a connection to or from this peer has opened. Repeats the requests for reads and votes that the peer has not
