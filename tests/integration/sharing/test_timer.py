@@ -18,7 +18,7 @@ from tests.harness.waiting import HANG_S
 
 from tenure._host.attached.local_front import FENCE, GIVE_UP
 from tenure._shared import channels
-from tenure._shared.channels import GRACE_S, LOST, READ_BYTES, REPLY, REQUEST, AsyncChannel, Channel
+from tenure._shared.channels import GRACE_S, LOST, READ_BYTES, REPLY, REQUEST, AsyncChannel, Channel, CommonChannel
 
 
 class Holder:
@@ -132,6 +132,27 @@ def test_a_thread_that_stalls_for_its_grace_period_still_takes_the_reply(monkeyp
     near, far = socket.socketpair()
     with near, far:
         assert Channel(near).ask(FENCE, b"", 0.01, lambda: False) == (0, 7, 1, b"")
+
+
+@pytest.mark.parametrize("answers", [True, False])
+def test_the_common_channel_sends_and_reads_before_it_ends_a_grace_period(monkeypatch, answers):
+    """With a grace period of zero, the I/O thread is always late."""
+
+    class AnsweredChannel(CommonChannel):
+        def _write(self, output):
+            super()._write(output)
+            with contextlib.suppress(BlockingIOError):
+                if far.recv(READ_BYTES, socket.MSG_DONTWAIT).endswith(REQUEST.pack(0, GIVE_UP, 1)) and answers:
+                    far.sendall(REPLY.pack(len(answer), 0, 1, 7, 1) + answer)
+
+    monkeypatch.setattr(channels, "STEP_S", 0)
+    monkeypatch.setattr(channels, "GRACE_S", 0)
+    monkeypatch.setattr(channels, "STUCK_S", 3600)
+    answer = bytes(2 * READ_BYTES)
+    near, far = socket.socketpair()
+    with far:
+        reply = AnsweredChannel(near).ask(FENCE, b"", math.inf, lambda: True)
+    assert reply == ((0, 7, 1, answer) if answers else LOST)
 
 
 def test_timers_do_not_multiply_when_each_search_is_slow(holder):
