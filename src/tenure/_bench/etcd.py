@@ -73,7 +73,7 @@ def rate_and_cost(
         [(ours.server_us, theirs.server_us) for ours, theirs in turns],
         reference_name,
         goal=goals[1],
-        note=f"of all three members together; the client used {client_us:.3g} us, and etcd's {peer_client_us:.3g} us",
+        note=f"total for all three members; tenure's client used {client_us:.3g} us, etcd's {peer_client_us:.3g} us",
     )
 
 

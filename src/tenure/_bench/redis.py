@@ -193,7 +193,7 @@ def compare_among_writes(port: int, peer: Server, load: Load) -> Finding:
         "ms",
         list(in_turns(load.rounds, load.limit_s / 2, *sides)),
         peer.name,
-        note="as the client rounds it; here the writes are durable on two disks, there in memory",
+        note="rounded by the client; tenure syncs writes to two disks, the stand-alone server to none",
     )
 
 
@@ -221,7 +221,7 @@ def compare(port: int, processes: Sequence[int], peer: Server, load: Load) -> It
             goal=None if floor is None else Goal("ratio", ">=", 1.0),
             floor=None if floor is None else Goal("ratio", ">=", floor),
             note=f"p99 {p99:g} ms, stand-alone {peer_p99:g} ms"
-            + ("" if command == "get" else "; here each is durable on two disks, there in memory"),
+            + ("" if command == "get" else "; tenure syncs to two disks, the stand-alone server to none"),
         )
         if (command, pipeline) == ("get", 1):
             client_us, peer_client_us = (
@@ -233,5 +233,6 @@ def compare(port: int, processes: Sequence[int], peer: Server, load: Load) -> It
                 [(ours.server_us, theirs.server_us) for ours, theirs in turns],
                 peer.name,
                 goal=Goal("ratio", "<=", 1.0),
-                note=f"of all three members; the client used {client_us:.3g} us, and {peer_client_us:.3g} us there",
+                note=f"total for all three members; the client used {client_us:.3g} us ({peer_client_us:.3g} us with "
+                "the stand-alone server)",
             )

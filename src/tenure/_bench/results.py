@@ -31,12 +31,12 @@ GET_HEADLINE = "kv.get() against ReadIndex"  # the second finding, which leads t
 UNIT_NS = {"ns": 1.0, "us": 1e3, "ms": 1e6}
 TERMS = {
     "fence": "the check of the leader's lease that makes a read from memory safe",
-    "lease_read": "that check on a running leader; it sends no message",
-    "kv.get": "that check and the lookup of a key: what a read usually costs on the leader",
-    "grant": 'what lets a follower read from memory too, with Config(reads="everywhere")',
+    "lease_read": "the lease check on a running leader; it sends no message",
+    "kv.get": "a lease check plus a key lookup: the usual cost of a read on the leader",
+    "grant": 'allows a follower to read from memory too, with Config(reads="everywhere")',
     "ReadIndex": "a read without a lease, which asks a majority of the members",
     "durable": "synced to the disks of a majority before the call returns",
-    "skeleton": "the same messages and disk syncs without Raft or a store: what this machine needs anyway",
+    "skeleton": "the same messages and disk syncs without Raft or a store: the baseline for this machine",
     "p50": "the median; half of the calls were faster",
     "p99": "99 of 100 calls were faster",
     "stand-alone": "one Redis server that neither replicates nor writes to disk",
@@ -162,7 +162,7 @@ def explanations(findings: Sequence[Finding]) -> dict[str, str]:
     """Return the definitions of the terms that these findings use."""
     text = " ".join(f"{finding.name} {finding.reference_name}" for finding in findings)
     used = {term: meaning for term, meaning in TERMS.items() if term in text}
-    return {"ratio": "the value divided by its reference; of alternating rounds, the median one is shown", **used}
+    return {"ratio": "the value divided by its reference; the round with the median ratio is shown", **used}
 
 
 def number(value: float | None) -> str:

@@ -156,7 +156,12 @@ def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
     fence, whole, get, compiled, monotonic = live.on_leader("lease_rounds", effort.fence_rounds, 1_000)
     each: array[int] = live.on_leader("lease_reads", effort.lease_reads)
     for name, values, samples, note in (
-        ("lease_read(), live leader", whole, summarize(each), "samples are single calls, a clock reading in each"),
+        (
+            "lease_read(), live leader",
+            whole,
+            summarize(each),
+            "samples are single calls, each including a clock reading",
+        ),
         ("try_lease_read(), live leader", fence, None, None),
     ):
         turns, bound = list(zip(values, monotonic, strict=True)), ratio_at_most(0.9)

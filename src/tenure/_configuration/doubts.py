@@ -61,6 +61,8 @@ def check_text(name: str, value: object) -> None:
         if len(lines) > 1:  # a secret can hold a whole file, including comment lines
             lines = [line for line in lines if not line.lstrip().startswith("#")]
         if any(PLACEHOLDER.search(line.strip()) for line in lines):
-            report(f"{name} seems to have a placeholder, which is used literally: replace it with the actual value")
+            report(
+                f"{name} seems to contain a placeholder, which will not be expanded: replace it with the actual value"
+            )
         elif any(map(COMMENT.search, lines)):
             report(f"{name} seems to end with a comment, which becomes part of the value: move it to its own line")

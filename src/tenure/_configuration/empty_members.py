@@ -36,7 +36,9 @@ __all__ = ["START_HELP", "EmptyMember", "Guard", "empty_member", "group_member",
 
 S = TypeVar("S", bound="Store")
 
-START_HELP = "Start this machine's member from an empty directory although its group exists, as after a lost disk."
+START_HELP = (
+    "Start this machine's member from an empty directory even if its group exists, such as after losing a disk."
+)
 SERVER_S = 60.0  # how long to wait for a concurrently starting server to open the directory
 POLL_S = 0.05
 TENTATIVE = "tentative"
@@ -65,9 +67,9 @@ class EmptyMember(NamedTuple):
         """Build the error for refusing to start the member. `remedy` explains how to start it anyway."""
         return refuse(
             "directory",
-            f"{self.directory} has no data of member {self.id}, and a command does not start a member without its "
-            "data, since the group would replace the real one. Run the command with the server's volume, after the "
-            "server's first start, or set TENURE_URL to the members' Redis addresses, tenure://HOST:PORT. "
+            f"{self.directory} has no data for member {self.id}. If this command started an empty member, "
+            "the group would accept it in place of the real one. Run the command with the server's volume mounted, "
+            "after the server's first start, or set TENURE_URL to the members' Redis addresses (tenure://HOST:PORT). "
             f"{remedy}",
         )
 

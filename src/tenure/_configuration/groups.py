@@ -66,7 +66,9 @@ def by_group(members: Members) -> tuple[Members, ...]:
         )
     groups = tuple({id: member for id, member in members.items() if member.group == number} for number in numbers)
     if len({any(member.dynamodb for member in group.values()) for group in groups}) > 1:
-        raise refuse("dynamodb", "tables are spread over all groups, so each group needs a member with this address")
+        raise refuse(
+            "dynamodb", "tables are spread over all groups, so each group needs a member with a `dynamodb` address"
+        )
     return groups
 
 
@@ -78,7 +80,10 @@ def layout_of(members: Members, member_id: int, in_file: object, in_flag: str | 
     recovered = in_flag if in_flag is not None and is_uuid(in_flag) else None
     store = in_file if in_flag is None or recovered else in_flag
     if not isinstance(store, str) or not store:
-        raise refuse("cluster", "a UUID names only this group: the file needs the `cluster` that all groups share")
+        raise refuse(
+            "cluster",
+            "a UUID identifies only this group: set `cluster` in the settings file to the name that all groups share",
+        )
     return Layout(store, share, groups, recovered or share.cluster_in(store))
 
 

@@ -18,7 +18,7 @@ def size_in_bytes(name: str, text: str) -> int:
     match = SIZE.fullmatch(text.strip())
     if match is None or (not match[2] and "." in match[1]):
         raise InvalidArgument(
-            f"config: {name}: {text!r} is not a positive whole number, nor a size such as 512MB, 512MiB or 1.5GB",
+            f"config: {name}: {text!r} is not a positive whole number or a size such as 512MB, 512MiB or 1.5GB",
             field=name,
         )
     power = PREFIXES.index(match[2].lower()) + 1 if match[2] else 0

@@ -55,7 +55,7 @@ def report_for_other_store(directory: str) -> None:
     """Warn about ignored variables when opening a directory other than the one in `TENURE_URL`."""
     report_ignored(
         not_used(("url", *OF_A_MEMBER)),
-        f"the program opens the directory {os.path.abspath(directory)}, which TENURE_URL does not name: "  # noqa: PTH100
+        f"the program opens the directory {os.path.abspath(directory)}, which is not the one in TENURE_URL: "  # noqa: PTH100
         "set TENURE_URL to that directory, or have the program open the value of TENURE_URL",
     )
 
@@ -67,14 +67,14 @@ def report_for_url(url: MembersUrl | MemoryUrl | PostgresqlUrl, given: MemberArg
     if isinstance(url, MembersUrl):
         taken = PASSWORDS
         if given.redis_password or url.password:
-            report_ignored(not_used(PASSWORDS), "the URL or an argument has a password")
+            report_ignored(not_used(PASSWORDS), "the URL or an argument already supplies a password")
         else:
             report_second_source(PASSWORDS[0], PASSWORDS[1])
     if not isinstance(url, MembersUrl) or not url.uses_tls or url.ca_file:
         report_ignored(["ca"], "only a tenures:// URL without a ca_file needs it")
     report_ignored(
         not_used(name for name in OF_A_MEMBER if name not in taken),
-        "the store is at a URL, and has no member in this process: configure the members where they run",
+        "the store is at a URL, so no member runs in this process: apply member settings to the members' own processes",
     )
 
 

@@ -42,12 +42,12 @@ Location: TypeAlias = "Directory | SettingsFile | MembersUrl | MemoryUrl | Postg
 URL_VARIABLE = "TENURE_URL"
 ADDRESS = re.compile(r"([^/]*@)?([\w.-]+|\[[0-9a-fA-F:]+\]):[0-9]{2,5}([,+;/?].*)?")
 ALWAYS_WRONG = (
-    (r"(export )?\w+=\W?[\w+]+://.*", "begins with a name and =: give only what follows the ="),
+    (r"(export )?\w+=\W?[\w+]+://.*", "begins with a variable name: use only the value after the = sign"),
     (r"(?=.*\b(host|dbname)=)\w+=\S*(\s+\w+=\S*)+", "is a connection string: write postgresql://user@host/database"),
-    (r"[^/]*[\s\"'][\w+]+://.*", "has text or a quote before its URL: remove that"),
+    (r"[^/]*[\s\"'][\w+]+://.*", "has text or a quote before its URL: use only the URL"),
 )
 WRONG_IN_THE_VARIABLE = (
-    (r"(export )?TENURE_\w+=.*", "begins with a name and =: give only what follows the ="),
+    (r"(export )?TENURE_\w+=.*", "begins with a variable name: use only the value after the = sign"),
     (r".*\$[{(A-Za-z_].*", "contains an unexpanded $ variable: replace it with the actual value"),
     (r"[\"'].*|.*[\"']", "has an unmatched quote, or text after its quotes"),
     (r".*\s#.*", "ends with a comment: put the comment on a line of its own"),

@@ -27,7 +27,9 @@ logger = get_logger("tenure.admin")
 
 CONTENT_TYPE = "application/zip"
 STALL_S = 60.0  # how long a client may take to accept the next chunk
-OLDER_MEMBER = "this member runs a release without backups: stop a member and copy its directory instead"
+OLDER_MEMBER = (
+    "this member is running a release that does not support backups: stop a member and copy its directory instead"
+)
 
 
 class ResponseBody(io.RawIOBase):

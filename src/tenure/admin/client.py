@@ -96,7 +96,7 @@ def exchange(
     except TimeoutError:
         if sent:
             raise OutcomeUnknown(
-                f"{address} did not answer within {timeout:g} s: list the members to see the outcome"
+                f"{address} did not answer within {timeout:g} s: list the members to see whether the change took effect"
             ) from None
         raise Timeout(f"{address} did not answer within {timeout:g} s") from None
     except OSError as error:
@@ -105,7 +105,7 @@ def exchange(
         raise
     except (http.client.HTTPException, ValueError) as error:
         if sent:
-            raise OutcomeUnknown(f"{address} did not report the outcome: {error}") from None
+            raise OutcomeUnknown(f"{address} did not report the outcome of the request: {error}") from None
         raise ProtocolError(
             f"{address} is not an admin endpoint: use a member's `admin` address, not its `redis` or `peer` address"
         ) from error
@@ -113,10 +113,13 @@ def exchange(
         connection.close()
     if not isinstance(answer, dict):
         if sent:
-            raise OutcomeUnknown(f"{address} did not report the outcome")
+            raise OutcomeUnknown(f"{address} did not report the outcome of the request")
         raise ProtocolError(f"{address} is not an admin endpoint")
     if sent and response.status == DEFECT and wire.error_code(answer) == "error":
-        raise OutcomeUnknown(f"{address} had an internal error: list the members to see the outcome, and read its log")
+        raise OutcomeUnknown(
+            f"{address} had an internal error: list the members to see whether the change took effect, "
+            "and check that member's log"
+        )
     return response.status, answer
 
 

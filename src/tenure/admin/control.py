@@ -118,7 +118,9 @@ class MemberControl:
         wire.fields(request, "target", "spread", "timeout_s")
         target, timeout, spread = wire.target_of(request), wire.timeout_of(request), request.get("spread", False)
         if not isinstance(spread, bool) or (spread and target is not None):
-            raise InvalidArgument("spread: must be true or false, and cannot be true with a target", field="spread")
+            raise InvalidArgument(
+                "spread: must be true or false, and cannot be true if a target is specified", field="spread"
+            )
         if self._host is None and spread:  # a single group has nothing to spread
             if (leader := self._engine.leader) is None:
                 raise NotLeader("no leader is known")

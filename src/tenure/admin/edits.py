@@ -58,7 +58,9 @@ def switch_flag(groups: Groups, request: Mapping[str, Any], client: str) -> dict
     )
     backend = backend_with(groups, key, database)
     if outcome(backend.send(encode([b"SET", key, value, b"IFEQ", expected, b"KEEPTTL"], database), ASKING_S)) is None:
-        raise wire.HttpRefusal("the flag has changed since it was listed and was not switched.", http_code="conflict")
+        raise wire.HttpRefusal(
+            "the flag has changed since it was listed, so it was not switched.", http_code="conflict"
+        )
     return flag_json(key, value)
 
 
@@ -85,7 +87,9 @@ def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dic
         condition = (b"NX",) if stored is None else (b"IFEQ", stored, b"KEEPTTL")
         is_done = outcome(backend.send(encode([b"SET", key, value, *condition]), left_of(deadline))) is not None
     if not is_done:
-        raise wire.HttpRefusal("the setting has changed since it was listed and was not updated.", http_code="conflict")
+        raise wire.HttpRefusal(
+            "the setting has changed since it was listed, so it was not updated.", http_code="conflict"
+        )
     return {}
 
 

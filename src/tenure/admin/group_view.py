@@ -107,7 +107,9 @@ class GroupView:
                 member["missing"] = "Its admin endpoint does not answer."
                 silent.append(f"no report from member {member['id']}: {answer}")
             elif (answer["member_id"], answer.get("cluster", own["cluster"])) != (member["id"], own["cluster"]):
-                member["missing"] = f"From here, its admin address {member['admin']} leads to another member."
+                member["missing"] = (
+                    f"Requests from this machine to its admin address {member['admin']} reach another member."
+                )
             else:
                 # Over loopback, the other member includes names that this viewer may not be allowed to see.
                 member["report"] = {name: value for name, value in answer.items() if name not in WITH_NAMES}

@@ -97,7 +97,8 @@ class Leaders:
 
     def _ask(self, leader: int, count: int) -> NotLeader:
         return NotLeader(
-            f"member {leader} leads {count} of the groups, and only it can hand them over: give its admin address, too",
+            f"member {leader} leads {count} of the groups, and only a group's leader can transfer leadership: "
+            "pass that member's admin address too",
             leader=leader,
         )
 

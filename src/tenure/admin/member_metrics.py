@@ -28,9 +28,9 @@ REMAINING = {
     "grant": "how long this follower's grant remains valid; 0 without one",
 }
 LEASE_READS = {
-    ("python", "hits"): "Python and DynamoDB reads in the member's process that a lease or a grant covered",
+    ("python", "hits"): "Python and DynamoDB reads served under a lease or a grant in the member's process",
     ("python", "misses"): "reads in the member's process that asked a quorum: Python, DynamoDB, `linearizable_read`",
-    ("dynamodb", "hits"): "consistent DynamoDB reads that a lease or a grant covered",
+    ("dynamodb", "hits"): "consistent DynamoDB reads served under a lease or a grant",
     ("dynamodb", "misses"): "consistent DynamoDB reads that waited for other members",
 }
 # Help texts for Prometheus and the manual.
@@ -46,8 +46,8 @@ COUNTERS = {
     "hung_applies": "calls to a Python state machine's `apply` that ran longer than `apply_limit_s`",
     "grant_pauses": "times that a follower was refused grants for a while, since it had delayed writes",
     "missed_ticks": "timer ticks that the member skipped because it was running late",
-    "passes": "rounds of the member's main loop",
-    "late_passes": "rounds of the main loop that took longer than a tick",
+    "passes": "iterations of the member's main loop",
+    "late_passes": "main loop iterations that took longer than a tick",
     "proposals": "commands that were proposed to the group",
     "applied_entries": "log entries applied to the state machine",
     "reads": "quorum reads",
@@ -73,13 +73,13 @@ STORE = {
     "limit_bytes": "memory use above which writes are refused: max_memory_bytes, or the store's address space",
 }
 FENCES = {
-    "hits": "reads that the lease covered",
+    "hits": "reads served under the lease",
     "misses": "reads that asked a quorum because no lease was valid",
     "quorum_reads": "reads that always ask a quorum",
     "writes": "acknowledged writes",
     "unknown": "writes with an unknown outcome",
     "failed": "calls that were refused",
-    "stale": "reads that were older than an acknowledged write; never above 0",
+    "stale": "reads that were older than an acknowledged write; should always be 0",
 }
 REDIS = {
     "accepted": "Redis clients accepted",
@@ -87,8 +87,8 @@ REDIS = {
     "commands": "Redis commands received",
     "writes": "Redis commands that were sent to the leader",
     "forwarded": "Redis writes that a follower passed to the leader",
-    "lease_hits": "Redis reads that a lease or a grant covered",
-    "lease_misses": "Redis reads that no lease or grant covered",
+    "lease_hits": "Redis reads served under a lease or a grant",
+    "lease_misses": "Redis reads that found no valid lease or grant",
     "read_index_reads": "Redis reads answered after a quorum confirmed them",
     "ended_keys": "Redis reads that found an expired key and had it removed",
     "marks": "an older name for tenure_redis_ended_keys_total",
@@ -101,8 +101,8 @@ REDIS = {
     "input_bytes": "bytes received from Redis clients",
     "output_bytes": "bytes sent to Redis clients",
     "unknown_outcomes": "Redis writes with an unknown outcome",
-    "protocol_errors": "Redis clients closed because of a protocol error",
-    "overfull": "Redis clients closed because they did not read their replies",
+    "protocol_errors": "Redis clients disconnected because of a protocol error",
+    "overfull": "Redis clients disconnected because they did not read their replies",
 }
 
 
@@ -123,7 +123,7 @@ def member_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
 
 def state_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
     state = report["state"]
-    yield single("up", "gauge", "1 while the member runs", state not in ("failed", "closed"))
+    yield single("up", "gauge", "1 while the member is running", state not in ("failed", "closed"))
     meaning = "1 for the current state of the member, 0 for the others"
     yield labelled("state", "gauge", meaning, "state", ((candidate, candidate == state) for candidate in State))
     if "leader" in report:
@@ -233,5 +233,5 @@ def client_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
         if field in summary
     ]
     if quantiles:
-        meaning = "latency of the most recent calls of the test load of --exercise"
+        meaning = "latency of the most recent calls made by the --exercise test load"
         yield Family("latency_seconds", "gauge", meaning, quantiles)

@@ -103,7 +103,7 @@ class Page:
             return
         raise HttpRefusal(
             "This member has no admin token, so it serves this request only if it listens on a loopback address and "
-            "you reach it as localhost or by that address, without a proxy. To use it from elsewhere, give it an "
+            "you reach it as localhost or by that address, without a proxy. For remote access, configure an "
             "admin_token or an admin_token_file.",
             http_code="forbidden",
         )
@@ -115,7 +115,9 @@ class Page:
         if path not in CHANGES:
             raise HttpRefusal(f"there is no {path}", http_code="not_found")
         if not self._has_token:
-            raise HttpRefusal("A change needs an admin token, and this endpoint has none.", http_code="forbidden")
+            raise HttpRefusal(
+                "A change needs an admin token, but none is configured for this endpoint.", http_code="forbidden"
+            )
         return CHANGES[path](self._stores(), request, client)
 
     def _stores(self) -> Groups:

@@ -24,7 +24,7 @@ REMEDIES = {
 LAPSE_REASONS = {
     "no_quorum": "A majority of the members did not answer in time. Check them and the network.",
     "paused": "The member did not run in time to renew the lease: it was suspended, swapped out or overloaded.",
-    "clock": "Another member's clock ran at a different speed, so its answers did not count. Check the clocks.",
+    "clock": "Another member's clock ran at a different speed, so its promises did not count. Check the clocks.",
     "failed": "The member stopped. Its log says why.",
     "state_machine": "The state machine raised an exception and had to be restored.",
     "disk": "The member's disk stalled, so it gave up leadership.",
@@ -32,8 +32,8 @@ LAPSE_REASONS = {
     "newer_term": "The member learnt of a newer election.",
     "stepped_down": "The member gave up leadership.",
     "membership": "The voters of the group changed.",
-    "leader_lost": "The leader fell silent: it crashed, was paused or was cut off. Another member was elected.",
-    "handed_over": "The leader handed leadership over, as it does when it is stopped or asked to.",
+    "leader_lost": "The leader stopped responding: it crashed, was paused or was cut off. Another member was elected.",
+    "handed_over": "The leader handed leadership over, which happens on shutdown or on request.",
 }
 
 # Keyed by the kinds of problems in _api/problems.py.
@@ -44,8 +44,8 @@ PROBLEMS = {
     "job_overdue": "a job is overdue",
     "runs_missed": "scheduled runs are late or skipped",
     "lock_lost": "a lock was lost",
-    "lock_waits_for_itself": "a thread waits for its own lock",
-    "limits_uncounted": "rate limits cannot send their counts",
+    "lock_waits_for_itself": "a thread is waiting for a lock that it already holds",
+    "limits_uncounted": "rate limit counts cannot be sent to the store",
 }
 LATE = "no process has started its next run. Start a process that runs it, or retire the job by deleting the key"
 MAX_JOB_LINES = 10
@@ -78,12 +78,12 @@ def job_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
         if job["is_failing"] and job["state"] == "running":
             lines.append(f"job {job['name']}: its last run has failed, and another is in progress")
         elif job["is_failing"]:
-            reason = job.get("error") or "see its log, or give the admin token for the details"
+            reason = job.get("error") or "see its log, or pass the admin token for details"
             lines.append(f"job {job['name']}: its last run has failed: {reason}")
         if job["is_late"]:
             lines.append(f"job {job['name']}: {LATE} tenure:schedule:{job['name']}")
     more = len(lines) - MAX_JOB_LINES
-    return lines if more <= 0 else [*lines[:MAX_JOB_LINES], f"and {more} more about jobs: see `tenure schedules`"]
+    return lines if more <= 0 else [*lines[:MAX_JOB_LINES], f"and {more} more job warnings: see `tenure schedules`"]
 
 
 def applied_index(report: dict[str, Any]) -> int:
@@ -103,7 +103,7 @@ def problem_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
         )
         for problem in listed:
             process = "a process" if problem["pid"] is None else f"process {problem['pid']} on {problem['host']}"
-            message = problem.get("message") or f"{summary}; see its log, or give the admin token for the details"
+            message = problem.get("message") or f"{summary}; see its log, or pass the admin token for details"
             lines.append(f"{process}: {message}")
         if listed and count > len(listed):
             lines.append(f"and {count - len(listed)} more times: {summary}")
@@ -175,8 +175,8 @@ def settings_ids(reports: Iterable[dict[str, Any]]) -> dict[int, int]:
 def replacement_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     """Return a line for each member of a cluster whose id differs from its configured id."""
     return [
-        f"member {id} is {former} in the settings: it has replaced member {former}. Start it as {former}, and call it "
-        f"{id} in `tenure members` and `transfer-leader`"
+        f"member {id} has replaced member {former}, and still has id {former} in the settings. Start it as {former}, "
+        f"but use id {id} in `tenure members` and `transfer-leader`"
         for id, former in settings_ids(reports).items()
     ]
 

@@ -212,7 +212,7 @@ def changes_of(request: Mapping[str, Any]) -> tuple[list[MemberChange], dict[int
         raise InvalidArgument(f"changes: expected a list of 1 to {MAX_CHANGES} objects", field="changes")
     changes = [change_of(item) for item in items]
     if len({item.id for item in changes}) != len(changes):
-        raise InvalidArgument("changes: give at most one change for each member", field="changes")
+        raise InvalidArgument("changes: specify at most one change for each member", field="changes")
     return changes, {item["id"]: address_of(item, "admin") for item in items if item.get("admin") is not None}
 
 

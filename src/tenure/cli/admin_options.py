@@ -35,7 +35,7 @@ UNFOLDED = 10_000  # a console width at which no line wraps
 EXIT_REFUSED = 1
 EXIT_UNKNOWN = 3
 TOKEN_VARIABLE = "TENURE_ADMIN_TOKEN"
-ANY_MEMBER = "Admin address of a member. If you give several, the first that answers is used."
+ANY_MEMBER = "Admin address of a member. If you pass several, the first that responds is used."
 
 T = TypeVar("T")
 Decorated = TypeVar("Decorated", bound="Callable[..., Any]")

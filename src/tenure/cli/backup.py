@@ -59,12 +59,12 @@ def backup(
     from tenure.admin.backup import save_backup
 
     if url is None and not addresses and variable("url") is None:
-        raise click.UsageError("Give either --admin or --url, or set TENURE_URL.")
+        raise click.UsageError("Specify either --admin or --url, or set TENURE_URL.")
     location = None if url is None and addresses else located(url)
     if isinstance(location, values.Directory | PostgresqlUrl):
         work = partial(save_from_here, location, file, replace=replace, timeout_s=timeout)
     elif isinstance(location, MembersUrl):
-        message = "a backup needs a member's admin address: use --admin, or give the cluster's settings file"
+        message = "a backup needs a member's admin address: use --admin, or pass the cluster's settings file"
         raise click.BadParameter(message, param_hint=source_of(url))
     else:
         endpoints = endpoints_of(addresses, url, token_file, ca)
@@ -180,7 +180,7 @@ def restore(
     own = member_id or 1
     voters = sorted({MEMBER_ID(text) for text in (members or "1").split(",")})
     if own not in voters:
-        raise click.BadParameter(f"the list must include this member, {own}", param_hint="--members")
+        raise click.BadParameter(f"the list must include this member's id ({own})", param_hint="--members")
     work = partial(backups.restore, file, directory, cluster=cluster, member_id=own, voters=voters, as_whole=one_group)
     facts = facts_of(work, as_json)
     if (share := facts.pop("share", None)) is not None and not one_group:

@@ -56,7 +56,7 @@ FILE_COLUMNS = 140  # wide enough for the whole table when output is redirected
     "--busy-poll",
     type=click.IntRange(1, 1000),
     metavar="MICROSECONDS",
-    help="Measure members that poll this long before they sleep: the setting `busy_poll_s`.",
+    help="Set the members' `busy_poll_s`: how long they poll before going to sleep.",
 )
 @click.option("--goals", is_flag=True, help="Also show the developers' goals, which are set for an idle machine.")
 @click.option(
@@ -67,7 +67,7 @@ FILE_COLUMNS = 140  # wide enough for the whole table when output is redirected
 @click.option(
     "--leases",
     is_flag=True,
-    help="Instead, compare lease reads with ReadIndex under delays between the members, and cut off a leader.",
+    help="Instead, compare lease reads with ReadIndex at several network delays, then isolate the leader.",
 )
 @click.option("--redis-types", is_flag=True, help="Instead, measure Redis's data types and compare with redis-server.")
 @click.option("--groups", is_flag=True, help="Instead, measure 1, 16 and 256 groups on the same hosts.")
@@ -112,7 +112,7 @@ def bench(
     others = {types.run: redis_types, many.run: groups, etcd_comparison.run: etcd}
     chosen = [suite for suite, wanted in others.items() if wanted]
     if len(chosen) + leases > 1:
-        raise click.UsageError("give only one of --leases, --redis-types, --groups and --etcd")
+        raise click.UsageError("specify only one of --leases, --redis-types, --groups and --etcd")
     if leases and busy_poll is not None:
         raise click.UsageError("--leases measures members with the default settings: leave out --busy-poll")
     if leases:
@@ -153,7 +153,7 @@ def compare_leases(
     if stale := results.timeline.stale_reads:
         leave(
             f"tenure: {len(stale):,} reads were stale, so leases are not safe on this machine: "
-            'use reads="read_index" here, and report this with the output',
+            'use reads="read_index" on it, and file a bug report that includes this output',
             EXIT_FAILED,
         )
     return results.findings
@@ -223,7 +223,7 @@ def show(console: Console, report: Report, *, goals: bool) -> None:
 def show_notes(console: Console, skipped: Iterable[str], seconds: float) -> None:
     for note in skipped:
         console.print(f"[dim]left out:[/] {note}")
-    console.print(f"[dim]Measured in {seconds:.0f} s. Other work on this machine makes the values worse.[/]")
+    console.print(f"[dim]Measured in {seconds:.0f} s. Other work on this machine can make the results worse.[/]")
 
 
 def table_of(findings: Iterable[Finding], *, goals: bool) -> Table:

@@ -37,7 +37,7 @@ __all__ = ["NO_MAJORITY", "open_directory", "write_backup"]
 T = TypeVar("T")
 
 NO_MAJORITY = (
-    "Start a majority of the members, or use a running one with --redis. "
+    "Start a majority of the members, or connect to a running member with --redis. "
     "If a majority is permanently lost, see `tenure recover`"
 )
 
@@ -65,7 +65,7 @@ def open_sole_group(directory: Path, stored: MemberArguments) -> Store:
         )
     except DirectoryLocked as error:
         raise StorageError(
-            f"{error}. That process does not share the store: use its Redis address with --redis, or stop it. "
+            f"{error}. That process does not share the store: pass its Redis address to --redis, or stop the process. "
             "Commands can access a running store if the program opens it with shared=True",
             path=str(directory),
         ) from error
@@ -90,7 +90,8 @@ def open_groups(directory: Path, stored: MemberArguments, groups: int) -> Native
         return open_stored(directory, stored, start, start)
     except DirectoryLocked as error:
         raise StorageError(
-            f"{error}. While that process is running, use --admin for a backup, or its admin page to see keys",
+            f"{error}. While that process is running, use --admin to make a backup, "
+            "or open its admin page to view keys",
             path=str(directory),
         ) from error
 
@@ -100,13 +101,13 @@ def recorded(directory: Path) -> tuple[MemberArguments, int]:
     identity, roster = identity_of(directory), members_file.read(directory)
     if identity is None or roster is None:
         raise StorageError(
-            f"{directory} holds no store: give the directory that the service passes to `tenure.open`",
+            f"{directory} holds no store: specify the directory that the service passes to `tenure.open`",
             path=str(directory),
         )
     check_share(directory, roster.share, None)
     if has_python_machine(directory):
         raise StorageError(
-            f"{directory} belongs to a state machine of your own, which only your program can run. For a backup, "
+            f"{directory} belongs to a custom state machine, which only your program can run. For a backup, "
             "pass its coordinator to `tenure.admin.serve`, and use `tenure backup --admin`",
             path=str(directory),
         )
@@ -132,8 +133,9 @@ def open_stored(
             raise
         if stored.members is not None and list(stored.members) != [stored.member_id]:
             raise StorageError(
-                f"the member of {directory} is not running, and cannot join its group without its service's settings "
-                f"({error}). Start the service, or run this command where another member runs",
+                f"the member in {directory} is not running, "
+                "and this command cannot start it without the service's settings "
+                f"({error}). Start the service, or run this command on a machine where another member is running",
                 path=str(directory),
             ) from error
     # A sole member needs no peers, so it needs neither its address nor its secret.

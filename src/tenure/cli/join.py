@@ -117,7 +117,7 @@ def invite(answer: Mapping[str, Any]) -> Invitation:
         cluster = name if cluster_uuid(name) == roster.cluster_id else str(roster.cluster_id)
         return Invitation(cluster, roster, members, frozenset(int(member["id"]) for member in current_members), config)
     except (KeyError, TypeError, ValueError, AttributeError) as error:
-        raise ProtocolError(f"the answer is not a valid invitation: {error}") from None
+        raise ProtocolError(f"the response is not a valid invitation: {error}") from None
 
 
 def keep(directory: Path, answer: Mapping[str, Any]) -> None:
@@ -209,9 +209,9 @@ def check_share(invitation: Invitation, own: Settings) -> None:
     if offered == wanted:
         return
     if wanted is None:
-        remedy = "give the settings file of all groups, with a table for this member"
+        remedy = "pass the settings file that lists all groups, including a table for this member"
     else:
-        remedy = f"the settings put this member into {wanted}, so ask a member of that group"
+        remedy = f"the settings assign this member to {wanted}, so contact a member of that group"
     raise InvalidArgument(
         f"join: the contacted member belongs to {offered or 'a store with one group'}: {remedy}", field="join"
     )
@@ -221,7 +221,7 @@ def check_cluster(invitation: Invitation, name: str | None) -> None:
     """Refuse an invitation to a cluster other than the one that the settings name."""
     if name is not None and cluster_uuid(name) != invitation.roster.cluster_id:
         raise InvalidArgument(
-            f"cluster: the settings name {name}, but the contacted member belongs to {invitation.cluster}",
+            f"cluster: the settings specify {name}, but the contacted member belongs to {invitation.cluster}",
             field="cluster",
         )
 
@@ -260,21 +260,26 @@ def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> Non
         if invitation.roster.base_voters == (id,):  # it would elect itself before it hears from the others
             remedy = f"Run `tenure members remove {id}`, and join under an id that was never used"
             if invitation.roster.share is None:  # in a multi-group store, a recovered group always needs --join
-                remedy += ". Or start it without --join, and with all members in its settings"
+                remedy += ". Alternatively, list all members in its settings and start it without --join"
             raise AlreadyMember(
-                f"member {id} founded the cluster alone, so --join with an empty directory would create a second one. "
+                f"member {id} founded the cluster alone, "
+                "so --join with an empty directory would create a second cluster. "
                 f"{remedy}",
                 id=id,
             )
         return
     if id in invitation.belonging or (known is not None and known.address is None):
-        state = "belongs to the cluster, at another address" if id in invitation.belonging else "was removed from it"
+        state = (
+            "already belongs to the cluster at another address"
+            if id in invitation.belonging
+            else "was removed from the cluster"
+        )
         raise AlreadyMember(
             f"member {id} {state}, and this directory is empty: join under an id that was never used", id=id
         )
     for other, member in invitation.members.items():
         if member.peer == own.peer and other in invitation.belonging:
-            raise InvalidArgument(f"{own.peer} is the address of member {other}", field="peer")
+            raise InvalidArgument(f"{own.peer} is already the address of member {other}", field="peer")
 
 
 # -------------------------------------------------------------------------------------------------------------- joining
@@ -375,7 +380,8 @@ class Joiner:
                 continue
             if info["address"] not in (None, self._address):
                 raise AlreadyMember(
-                    f"member {id} is another host, at {info['address']}: join under an id that was never used, with an "
+                    f"member id {id} is in use by another host at {info['address']}: "
+                    "join under an id that was never used, with an "
                     "empty directory",
                     id=id,
                 )

@@ -120,7 +120,9 @@ def show(answer: dict[str, Any], *, as_json: bool) -> None:
         console.print("These are the members of group {} of {}.".format(*answer["share"]))
     console.print(members_table(answer))
     if answer["joint"]:
-        console.print("The configuration is joint: decisions need a majority of both halves until it ends.")
+        console.print(
+            "The configuration is joint: decisions currently need a majority of both the old and the new voters."
+        )
 
 
 def members_table(answer: dict[str, Any]) -> Table:

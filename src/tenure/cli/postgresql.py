@@ -17,7 +17,7 @@ __all__ = ["database_url", "postgresql", "show_status"]
 def database_url(url: str | None) -> PostgresqlUrl:
     """Parse `--url`, falling back to `TENURE_URL`."""
     if url is None and variable("url") is None:
-        raise click.UsageError("Give a postgresql:// URL with --url or TENURE_URL.")
+        raise click.UsageError("Specify a postgresql:// URL with --url or TENURE_URL.")
     if not isinstance(location := located(url), PostgresqlUrl):
         raise click.BadParameter("the URL must begin with postgresql://", param_hint=source_of(url))
     return location

@@ -36,8 +36,8 @@ it contains takes effect, even if never acknowledged. The other members' directo
 Do this only when a majority of the old members is permanently lost and no old member is running. Otherwise, two
 clusters would serve clients without knowing of each other. If several members survive, choose the one with the highest
 last term, and among those the one with the highest last index."""
-LOG_END = "ends at index {last_index:,} of term {last_term}; {commit_index:,} are known to be committed."
-EACH_GROUP = "Compare survivors in every group: one may be ahead in some groups and behind in others."
+LOG_END = "ends at index {last_index:,} of term {last_term}; entries up to {commit_index:,} are known to be committed."
+EACH_GROUP = "Compare the surviving members group by group: a member may be ahead in some groups and behind in others."
 
 DONE = """\
 member {id} is now the only member of cluster {cluster}; the old files are in {kept}.
@@ -55,7 +55,8 @@ check that member {id} has peer = "{address}", and run:
 IN_GROUPS = """\
 tenure serve FILE --cluster {cluster} --id {id} --directory {quoted_directory}
 
-It is still {share}. FILE has the settings of all groups: keep its `cluster`, and remove the lost members from it.
+The new cluster is still {share}. FILE is the settings file that lists all groups.
+Remove the lost members from it, but leave its `cluster` unchanged.
 This member, and those that join it, need FILE and this --cluster at every start.
 If a lost member's machine returns, wipe its directory before anything starts there."""
 # `tenure serve` runs only one group per process.
@@ -83,7 +84,7 @@ REPLICATED = "\nFor a replicated class, that is:\n\n    Replicated(YourClass, {a
     "--address",
     metavar="HOST:PORT",
     help="The address at which new members will reach this one. Required unless the old group had one member. "
-    "[default: that member's]",
+    "[default: that member's address]",
 )
 @click.option(
     "--yes-i-understand-that-writes-may-be-lost", "confirmed", is_flag=True, help="Do not ask for confirmation."
@@ -112,7 +113,7 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
         own_address = address or recovery.lone_address(directory, member_id)
         if own_address is None:
             raise click.UsageError(
-                f"--address is required, because {directory} does not record a sole member's address"
+                f"--address is required, because {directory} does not record the address of a single-member cluster"
             )
         if not confirmed and not recovery.pending(directory):
             survivor = recovery.survey(directory, member_id)

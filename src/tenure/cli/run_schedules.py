@@ -45,7 +45,8 @@ def run_schedules(modules: tuple[str, ...], names: tuple[str, ...], start_member
 def load(module: str) -> None:
     """Import a module. A missing module is a usage error, but an error inside the module keeps its traceback."""
     not_found = click.BadParameter(
-        f"there is no module {module!r} here or on Python's path: give a name such as shop.jobs", param_hint="MODULE"
+        f"there is no module {module!r} in the current directory or on Python's path: pass a name such as shop.jobs",
+        param_hint="MODULE",
     )
     if not all(module.split(".")) or module.endswith(".py"):
         raise not_found

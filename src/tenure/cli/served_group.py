@@ -32,9 +32,13 @@ def check_start(settings: Settings, *, exercise: bool) -> None:
     if settings.layout is None:
         return
     if exercise:
-        raise refuse("exercise", "the load would write other groups' keys: generate it with `tenure.connect` instead")
+        raise refuse(
+            "exercise", "the test load would write other groups' keys: generate load with `tenure.connect` instead"
+        )
     if settings.layout.is_recovered and settings.roster is None and is_fresh(settings.directory):
-        raise refuse("cluster", "a UUID does not identify the group, so an empty directory needs --join")
+        raise refuse(
+            "cluster", "a UUID does not say which group this is, so a member with an empty directory needs --join"
+        )
 
 
 class Trust:

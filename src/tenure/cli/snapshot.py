@@ -29,7 +29,7 @@ __all__ = ["snapshot"]
 
 ROUTE = "/v1/snapshot"
 NO_ADDRESS = "not reachable at any known admin address: start it, add its address to the settings file, or use --admin"
-NO_GROUP = "no admin address of its group is known: add them to the settings file, or use --admin"
+NO_GROUP = "no admin address is known for its group: add one to the settings file, or use --admin"
 
 
 @click.command("snapshot")

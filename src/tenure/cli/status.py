@@ -55,7 +55,7 @@ PAUSE_S = 0.1
 WIDE = 120
 UNKNOWN_ID = 1 << 62  # sorts last
 UNASKED = "member {member_id} was not asked, so it could be hung or lagging: add its admin address to the command"
-OF_GROUPS = " Over several groups, a row has the sums of the indexes, the highest term and the longest lease.\n"
+OF_GROUPS = " With several groups, each row shows the summed indexes, the highest term and the longest lease.\n"
 
 
 @click.command("status")
@@ -72,7 +72,7 @@ OF_GROUPS = " Over several groups, a row has the sums of the indexes, the highes
     type=click.FloatRange(0.05, 60),
     default=2.0,
     show_default=True,
-    help="Wait this many seconds for each answer.",
+    help="Wait this many seconds for each response.",
 )
 @ca_option
 @token_option
@@ -103,7 +103,7 @@ def status(
         url, arguments = arguments[0], ()
     typed = (*arguments, *(addresses if is_admin_typed() else ()))
     if typed and url is not None:
-        raise click.UsageError("Give either admin addresses, or a settings file or URL.")
+        raise click.UsageError("Specify either admin addresses, or a settings file or URL.")
     if not typed and names_postgresql(os.environ.get("TENURE_URL", "") if url is None else url):
         from tenure.cli.postgresql import database_url, show_status
 

@@ -82,12 +82,16 @@ def conflict_lines(reports: Reports) -> Iterator[str]:
     for ids_by_count in counts.values():
         if len(ids_by_count) > 1:
             listed = "; ".join(f"{count} for {members_named(ids)}" for count, ids in sorted(ids_by_count.items()))
-            yield f"the members' files differ in the number of groups ({listed}): give all members the same file"
+            yield (
+                f"the members' settings files disagree on the number of groups ({listed}): "
+                "give all members the same file"
+            )
     for (_, group), clusters in identities.items():
         if len(clusters) > 1:
             listed = "; ".join(map(members_named, clusters.values()))
             yield (
-                f"{len(clusters)} clusters answer for group {group} ({listed}): stop the members of all but one, and "
+                f"{len(clusters)} clusters answer for group {group} ({listed}): "
+                "stop the members of all but one cluster, and "
                 "wipe their directories"
             )
 

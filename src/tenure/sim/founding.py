@@ -151,7 +151,7 @@ class Rules:
             Message("ask", at, to, term, me.life if me.log is None else 0, me.log) for to in range(MEMBERS) if to != at
         ]
         yield (
-            f"{at + 1} stands in term {term}",
+            f"{at + 1} campaigns in term {term}",
             changed(state, at, me._replace(term=term, vote=at, role=CANDIDATE), *requests),
         )
 

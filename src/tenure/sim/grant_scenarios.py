@@ -60,7 +60,7 @@ GRANT_SCENARIOS: dict[str, Scenario] = {
         until_ns=7 * S,
     ),
     "H38": Scenario(
-        hazard="a holder reads what it has applied, although it has received more",
+        hazard="a holder serves a read before applying all the entries that it has received",
         idea="state machines are slow",
         profile=replace(_READ, apply_max_ns=10 * MS),
         breaks=(STALE_READ,),
@@ -87,7 +87,8 @@ GRANT_SCENARIOS: dict[str, Scenario] = {
     ),
     "H42": Scenario(
         hazard="a member votes while a grant that it gave is valid",
-        idea="the lease of an idle group rests on the holder alone, and the third member returns with a higher term",
+        idea="the lease of an idle group depends only on the grant holder, "
+        "and the third member returns with a higher term",
         profile=replace(_READ, clients=_READ.readers),
         breaks=(LACKS,),
         history=False,

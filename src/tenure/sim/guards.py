@@ -54,18 +54,18 @@ _COORDINATOR = "tests/unit/coordinator/test_coordinator.py::"
 HAZARDS: dict[str, Elsewhere] = {
     "H21": Elsewhere(
         "index and lease read from different leaderships",
-        "defence in depth: readers load `applied` after the word, and read data after both. With the two loads swapped"
-        " the data would still be at or past a legal point; only the index handed out could be older than the call.",
+        "defence in depth: readers load `applied` after the lease word, and read data after both. If the two loads"
+        " were swapped, the data would still be recent enough; only the returned index could predate the call.",
     ),
     "H24": Elsewhere(
         "the commit index is not durable",
-        "defence in depth: a stored commit index is a lower bound of the true one, so its users are late, never"
-        " wrong; and reads wait for an entry of the leader's own term (H13), whatever the disk says.",
+        "defence in depth: a stored commit index is a lower bound on the true one, so code that uses it can lag but is"
+        " never wrong. Reads also wait for an entry of the leader's own term (H13), regardless of the stored index.",
     ),
     "H25": Elsewhere(
         "coalesced or hibernating heartbeats say nothing about a group",
-        "nothing to switch off: promise, recipient and word are fields of one group's state, every heartbeat is one"
-        " group's, and no group sleeps. A change that shares heartbeats has to bring its own scenario.",
+        "nothing to switch off: each group has its own promise, promise recipient, lease word and heartbeats,"
+        " and no group hibernates. A change that shares heartbeats between groups must add its own scenario.",
     ),
     "H28": Elsewhere(
         "copied directories give two members one identity",
@@ -103,8 +103,8 @@ _LOST = "tests/integration/redis/test_lost_leaders.py::"
 HAZARDS |= {
     "S02": Elsewhere(
         "an atomic write is half undone, or changes the tree and not the log",
-        "nothing to switch off: every run with a store compares the members' states at every index, where the leader's"
-        " comes from its own writes and the others' from the log",
+        "nothing to switch off: every run with a store compares the members' states at every index. The leader's"
+        " state comes from its own writes, and the others' from the log",
         (f"{_STORE}test_store.py::test_a_follower_that_applies_is_what_the_leader_evaluated",),
     ),
     "S03": Elsewhere(
@@ -117,12 +117,13 @@ HAZARDS |= {
     ),
     "S08": Elsewhere(
         "a large atomic write is partially visible",
-        "an atomic write is one entry, however large: every read of a run with a store checks three keys of one write",
+        "an atomic write is one entry, however large: in runs with a store, "
+        "every read checks three keys that were written together",
         ("tests/simulation/test_store.py::test_the_leader_decides_in_every_world",),
     ),
     "S09": Elsewhere(
         "a new kind of effect reaches an old build",
-        "concerns two builds: an effect is written only once all members know it",
+        "needs two different builds: a new kind of effect is written only once all members support it",
         (
             f"{_BUILDS}test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member",
             f"{_VERSIONS}test_the_trial_of_an_upgrade_goes_on_through_restarts",

@@ -144,13 +144,13 @@ SCENARIOS: dict[str, Scenario] = {
     ),
     "H06": Scenario(
         hazard="ticks counted as time",
-        idea="a leader is paused; its readers compare the deadline with the ticks it has counted since",
+        idea="a leader is paused; its readers compare the deadline with the ticks it has counted instead of the clock",
         profile=dataclasses.replace(PROFILES["clocks"], keys=1, readers=4),
         breaks=(STALE_READ,),
     ),
     "H07": Scenario(
         hazard="a stamp echoed without a promise",
-        idea="followers whose clock cannot be read promise nothing, and the leader counts what it asked for",
+        idea="followers whose clock cannot be read promise nothing, and the leader counts the promises it requested",
         profile=dataclasses.replace(
             _OPEN,
             clock_failure_every_ns=2500 * MS,
@@ -164,7 +164,7 @@ SCENARIOS: dict[str, Scenario] = {
     ),
     "H08": Scenario(
         hazard="a promise that starts before the message was read",
-        idea="a paused follower reads its queue with the clock reading of the pass before the pause",
+        idea="a paused follower reads its queue using a clock reading taken before the pause",
         profile=dataclasses.replace(
             _OPEN,
             pause_every_ns=1500 * MS,
@@ -242,7 +242,8 @@ SCENARIOS: dict[str, Scenario] = {
     ),
     "H15": Scenario(
         hazard="a removed leader",
-        idea="a leader of four is removed and loses touch with two of the others before they have heard of it",
+        idea="the leader of four members is removed, "
+        "and loses contact with two others before they learn of the removal",
         profile=dataclasses.replace(_STEADY, members=4),
         faults=(
             *first_leads(4),
@@ -254,7 +255,7 @@ SCENARIOS: dict[str, Scenario] = {
     ),
     "H16": Scenario(
         hazard="a joint configuration",
-        idea="two of three are about to be replaced; they do not hear that the change is committed",
+        idea="two of three members are about to be replaced; they do not hear that the change is committed",
         profile=dataclasses.replace(_STEADY, spares=2),
         faults=(
             *first_leads(3),
@@ -323,7 +324,7 @@ SCENARIOS: dict[str, Scenario] = {
     ),
     "H23": Scenario(
         hazard="a read joins a round that was already sent",
-        idea="the same, with reads that come while an earlier one still waits",
+        idea="acknowledgements reach an isolated leader late, and new reads arrive while an earlier one is waiting",
         profile=_READ_INDEX,
         breaks=(READ_INDEX,),
     ),
@@ -360,7 +361,8 @@ SCENARIOS: dict[str, Scenario] = {
     ),
     "H29": Scenario(
         hazard="promises so long that failover suffers",
-        idea="leaders die for 15 s; some write must succeed within 6 s. Without: a promise of ten election timeouts",
+        idea="leaders die for 15 s; some write must succeed within 6 s. Unguarded, "
+        "a promise lasts ten election timeouts",
         profile=_DYING_LEADERS,
         without=dataclasses.replace(_DYING_LEADERS, promise_ns=9_900 * MS),
         breaks=(NO_WRITE,),
@@ -464,7 +466,7 @@ SCENARIOS |= {
     ),
     "S11": Scenario(
         hazard="a retried request is executed twice",
-        idea="answers are lost, and clients ask again, elsewhere and after crashes",
+        idea="responses are lost, and clients retry, including on other members and after crashes",
         profile=_DECIDING,
         breaks=(),
         operations=3_000,
@@ -478,7 +480,7 @@ SCENARIOS |= {
         operations=3_000,
     ),
     "S19": Scenario(
-        hazard="a write that was answered as changing nothing takes effect by a late copy",
+        hazard="a write is reported as having changed nothing, but a delayed copy of it takes effect",
         idea="writes are delayed, and arrive after their retries were answered",
         profile=dataclasses.replace(
             PROFILES["calm"],

@@ -284,7 +284,7 @@ def read_world(options: Mapping[str, str], lines: Iterable[str]) -> Schedule:
     try:
         seed, end_ns = int(given.pop("seed", "1")), instant(given.pop("until"))
     except KeyError:
-        raise BadScenario("world needs until=, in milliseconds") from None
+        raise BadScenario("world needs until=<milliseconds>") from None
     judge, workload = given.pop("judge", "all"), given.pop("workload", "")
     known = {field.name: field.type for field in dataclasses.fields(Profile)}
     if unknown := set(given) - set(known):

@@ -127,7 +127,7 @@ class Sandbox:
             InvalidArgument: `by` is out of range, or this call would block the event loop that a due job needs.
         """
         if not 0 <= (seconds := as_seconds("by", by)) <= MAX_ADVANCE_S:
-            raise refuse("by", f"expected 0 seconds to 100 years, not {by!r}: the store's time never goes back")
+            raise refuse("by", f"expected 0 seconds to 100 years, not {by!r}: the store's clock cannot move backwards")
         at_ms = clock.wall_ms()
         end_ms = at_ms + round(seconds * 1000)
         while at_ms < end_ms:
@@ -179,7 +179,10 @@ class Sandbox:
         name = job._plan.name if isinstance(job, Schedule) else job
         if (schedule := self._scheduler.declared.get(name)) is None:
             declared = ", ".join(sorted(self._scheduler.declared)) or "none"
-            raise refuse("job", f"no schedule is named {name!r}: import the module that declares it. Known: {declared}")
+            raise refuse(
+                "job",
+                f"no schedule is named {name!r}: import the module that declares it. Declared schedules: {declared}",
+            )
         return self._scheduler.run(schedule, clock.wall_ms())
 
     async def run_job_async(self, job: str | Schedule[..., Any]) -> Any:

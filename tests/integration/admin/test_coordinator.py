@@ -150,7 +150,7 @@ def test_commands_leave_the_directory_of_ones_own_machine_alone(tmp_path, text):
     for command in (["backup", f"{tmp_path}/saved"], ["set", "key", "value"]):
         done = CliRunner().invoke(app, [*command, "--url", f"{tmp_path}/1"])
         assert done.exit_code == 1
-        assert "a state machine of your own" in done.output
+        assert "a custom state machine" in done.output
     with LocalCluster(1, machine=Journal, directory=tmp_path) as cluster:
         assert Coordinator(cluster.engines[1]).read(lambda journal: journal.text) == text
 

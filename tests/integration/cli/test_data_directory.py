@@ -96,7 +96,7 @@ def test_a_mistyped_directory_gets_no_store(directory, run):
 def test_exactly_one_way_is_needed(directory, run):
     directory.mkdir()
     for done in (run("keys", "--redis", "no address"), CliRunner().invoke(app, ["keys"], env={"TENURE_REDIS": None})):
-        assert (done.exit_code, "either --redis or --directory" in done.output) == (2, True)
+        assert (done.exit_code, "one of --redis, --directory" in done.output) == (2, True)
 
 
 def test_a_store_that_is_not_shared_is_explained(directory, run):

@@ -88,7 +88,7 @@ def test_events_and_the_summary_fit_a_narrow_page():
         demo.send_signal(signal.SIGINT)
         output += demo.stdout.read()
         assert demo.wait(HANG_S) == 0, output
-    assert all(part in output for part in ("has run out", "reads by a lease of its own", "0 stale reads"))
+    assert all(part in output for part in ("has run out", "reads under its own lease", "0 stale reads"))
     assert [line for line in output.splitlines() if line.startswith("t=") or len(line) > 120] == []
 
 
@@ -264,7 +264,7 @@ def test_a_story_is_told_in_order_of_time():
         new=2, new_term=4, elected_ns=900_000_001, first_write_ns=950_000_001, first_lease_read_ns=940_000_001
     ).story()
     assert [since // 1_000_000 for since, _, _ in told] == [0, 700, 900, 940, 950]
-    assert "200 ms after the lease's end" in told[2][2]
+    assert "200 ms after the lease ended" in told[2][2]
 
 
 @pytest.mark.parametrize(("left", "cells"), [(0, 0), (385, 8), (770, 16), (2000, 16)])

@@ -61,7 +61,7 @@ def test_the_commands_for_keys_reach_every_group(tmp_path):
     assert run("delete", *map(bytes.decode, KEYS), *where) == "30\n"
     assert run("locks", *where) == "No lock is held.\n"
     for command in ("watch", "schedules"):
-        assert "needs one group, but the store has 3" in run(command, *where, exit_code=1)
+        assert "works on one group, but the store has 3" in run(command, *where, exit_code=1)
 
 
 @pytest.mark.parametrize("members", ["4", "4,5"])

@@ -219,11 +219,11 @@ def test_the_settings_file_names_a_cluster_whose_members_have_changed(hosts):
     hosts.kill(3)
     shown = tenure("status", "--wait", "60", *by_file)
     assert shown.returncode == 0, shown.stdout
-    assert shown.stdout.count("member 4 is 2 in the settings") == 1
+    assert shown.stdout.count("member 4 has replaced member 2, and still has id 2 in the settings") == 1
     refused = tenure("transfer-leader", "2", *by_file)
     assert refused.returncode == 1
-    assert "member 4 is 2 in the settings, so use `tenure transfer-leader 4`" in refused.stderr
-    assert "in the settings" not in tenure("transfer-leader", "3", *by_file).stderr
+    assert "member 4 has replaced member 2, so use `tenure transfer-leader 4`" in refused.stderr
+    assert "has replaced" not in tenure("transfer-leader", "3", *by_file).stderr
     assert tenure("transfer-leader", "4", *by_file).stdout == "member 4 leads\n"
     assert "saved cluster test" in tenure("backup", str(hosts.folder / "saved"), *by_file).stdout
 

@@ -209,7 +209,7 @@ def test_a_second_signal_ends_it_at_once(tmp_path):
             client.sendall(b"SET k v\r\n")
             wait_until(lambda: cluster.status(leader)["last_index"] > last_index, "the write is in the log")
             cluster.processes[leader].terminate()
-            wait_until(lambda: "send it again" in cluster.log(leader).read_text(), "the member begins to stop")
+            wait_until(lambda: "send the signal again" in cluster.log(leader).read_text(), "the member begins to stop")
             with pytest.raises(subprocess.TimeoutExpired):
                 cluster.processes[leader].wait(0.5)
             assert cluster.processes[leader].stop() == 128 + signal.SIGTERM

@@ -53,7 +53,7 @@ def test_each_process_has_one_store_and_says_once_that_it_keeps_nothing(tmp_path
 def test_the_shell_says_that_it_cannot_reach_it(tmp_path):
     done = python("-m", "tenure.cli", "set", "a", "1", "--url", "memory://", cwd=tmp_path)
     assert done.returncode == 2
-    assert "no command can reach memory://" in done.stderr
+    assert "memory:// store is private to its process, so commands cannot reach it" in done.stderr
 
 
 def test_djangos_check_for_deployment_warns_of_it(tmp_path):

@@ -135,7 +135,7 @@ def test_a_placeholder_or_a_comment_is_named_and_stays_as_typed(text, variables)
 def test_a_placeholder_in_a_urls_password_is_named(variables, caplog):
     variables(url="tenure://:$PASSWORD@a:1")
     assert location_of(None).password == "$PASSWORD"
-    assert "TENURE_URL seems to have a placeholder" in caplog.text
+    assert "TENURE_URL seems to contain a placeholder" in caplog.text
 
 
 @pytest.mark.parametrize(

@@ -158,7 +158,7 @@ for use in ("store.get('a')", "flags.banner", "lock.acquire()", "cache.get('a')"
     try:
         eval(use, globals() | locals())
     except tenure.errors.InvalidArgument as error:
-        assert "does not start a member without its data" in str(error), error
+        assert "If this command started an empty member" in str(error), error
     else:
         raise AssertionError(use)
 """

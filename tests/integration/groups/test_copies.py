@@ -69,7 +69,7 @@ def test_a_database_can_be_skipped_without_groups(source, tmp_path):
         skipping = ("--skip-database", 2, "--skip-database", 15)
         assert "9 keys copied, 0 not copied, 0 different" in run("import", source, url, *skipping)
         assert "5 keys copied, 0 not copied, 0 diff" in run("export", url, tmp_path / "0.rdb", "--skip-database", 1)
-        assert "leave out --skip-database" in run("import", "--follow", url, url, *skipping, exit_code=2)
+        assert "combined with --skip-database" in run("import", "--follow", url, url, *skipping, exit_code=2)
         said = run("import", source, url, *skipping, "--skip-database", 0, "--skip-database", 1, exit_code=2)
         assert "no keys outside the skipped databases" in said
         tables = url.replace("redis:", "http:")

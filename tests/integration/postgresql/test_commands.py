@@ -102,10 +102,10 @@ def test_the_page_and_its_metrics(site):
 def test_the_demo_shows_three_instances_and_leaves_nothing(site):
     for seconds in (12, 40):  # after a stall, the first may end before the role has moved
         shown = output("demo", "--url", site.server.url, "--seconds", seconds, "--fail-leader")
-        if re.search(r"is killed.* chief ", shown, re.DOTALL):
+        if re.search(r"was killed.* chief ", shown, re.DOTALL):
             break
-    assert re.search(r"is killed.* chief .*has each of the [1-9][\d,]* increments", shown, re.DOTALL), shown
-    assert "No instance read the old one afterwards" in shown
+    assert re.search(r"was killed.* chief .*made [1-9][\d,]* increments.*exactly once", shown, re.DOTALL), shown
+    assert "No instance read the old value afterwards" in shown
     assert max(map(len, shown.splitlines()[1:])) < 100
     assert not site.sql("SELECT FROM pg_namespace WHERE starts_with(nspname, 'tenure_demo')")
 

@@ -60,7 +60,7 @@ def test_set_and_delete_warn_of_what_a_running_process_rejects(connect, run, mon
     ]:
         done = run(*command.split())
         assert (done.exit_code, done.stderr.count("\n") <= 1) == (0, True)
-        warning = f"warning: process {os.getpid()} on {socket.gethostname()} rejects this"
+        warning = f"warning: process {os.getpid()} on {socket.gethostname()} rejects this change"
         assert (warning in done.stderr) == is_rejected, command
     assert settings.size == 2
 

@@ -79,7 +79,7 @@ def test_it_waits_for_a_named_run_until_a_second_signal(start, connect, signals)
     ("arguments", "code", "text"),
     [
         (["shop.jobs"], 2, "there is no module 'shop.jobs'"),
-        (["jobs.py"], 2, "give a name such as shop.jobs"),
+        (["jobs.py"], 2, "pass a name such as shop.jobs"),
         (["json"], 1, "no schedule is declared"),
         (["jobs"], 1, "all schedules have take_part=False"),
         (

@@ -128,7 +128,7 @@ def test_ttls_follow_the_time_and_watchers_see_it(sandbox, store):
         assert 600 - HANG_S < store.ttl("session") <= 600
         sandbox.advance(600)
         assert (store.get("session"), changes.next(HANG_S).value) == (None, None)
-    with pytest.raises(InvalidArgument, match="never goes back"):
+    with pytest.raises(InvalidArgument, match="cannot move backwards"):
         sandbox.advance(-1)
 
 

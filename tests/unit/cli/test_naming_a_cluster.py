@@ -116,8 +116,8 @@ def test_a_file_gives_addresses_and_the_token(endpoint, tmp_path, command):
     [
         ("snapshot --url {file} --admin 127.0.0.1:1", "either --admin or --url"),
         ("snapshot --url {folder}", "--url is not a settings file"),
-        ("transfer-leader", "the member that should hand over: --admin"),
-        ("transfer-leader --url {file}", "the member that should hand over: --admin"),
+        ("transfer-leader", "--admin to select the member that should give up leadership"),
+        ("transfer-leader --url {file}", "--admin to select the member that should give up leadership"),
         ("members list --url {file} --admin 127.0.0.1:1", "either --admin or --url"),
         ("status --url {file} 127.0.0.1:1", "either admin addresses, or a settings file"),
         ("members list --url {folder}", "--url is not a settings file"),
@@ -178,5 +178,5 @@ def test_the_variable_is_blamed_if_it_names_no_database():
 def test_a_missing_url_is_asked_for(command, url):
     done = CliRunner().invoke(app, command.split(), env={"TENURE_URL": url})
     assert done.exit_code == 2
-    assert "Error: Give " in done.stderr
+    assert "Error: Specify " in done.stderr
     assert "TENURE_URL" in done.stderr

@@ -40,7 +40,7 @@ def cluster_of(directory):
 def test_typing_it_does_it(directory):
     done = recover(directory, typed="recover member 2\n")
     assert done.exit_code == 0, done.output
-    assert "ends at index 2 of term 7; 1 are known to be committed" in done.stderr
+    assert "ends at index 2 of term 7; entries up to 1 are known to be committed" in done.stderr
     new = cluster_of(directory)
     assert new != OLD
     assert f"tenure serve --cluster {new} --id 2 --member 2=10.0.0.2:7101 --directory {directory}" in done.stdout

@@ -190,7 +190,7 @@ def test_files_that_are_of_no_use(tmp_path):
         load(tmp_path / "none.toml")
     bad = tmp_path / "bad.toml"
     bad.write_text("cluster = [")
-    with pytest.raises(InvalidArgument, match="not TOML"):
+    with pytest.raises(InvalidArgument, match="not valid TOML"):
         load(bad)
     bad.write_bytes(b"\xff\xfe")
     with pytest.raises(InvalidArgument, match="not UTF-8 text"):

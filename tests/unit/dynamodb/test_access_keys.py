@@ -37,8 +37,8 @@ def test_any_line_ends(tmp_path, end):
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", "needs profiles"),
-        ("[default]\naws_access_key_id = A", "needs profiles"),
+        ("", "must contain one or more profiles"),
+        ("[default]\naws_access_key_id = A", "must contain one or more profiles"),
         ("aws_access_key_id = A", "no section headers"),
         ("[a]\nx = 1\nx = 2", "already exists"),
     ],
@@ -69,7 +69,7 @@ def test_a_file_that_changes_is_read_again(tmp_path, caplog):
     for _ in range(3):
         assert not file.renewed()
     (told,) = [record.message for record in caplog.records if record.levelname == "ERROR"]
-    assert told.startswith(f"keys_file: {path} needs profiles")
+    assert told.startswith(f"keys_file: {path} must contain one or more profiles")
     assert "stay in use" in told
     path.unlink()
     assert not file.renewed()
@@ -83,5 +83,5 @@ def test_a_file_that_changes_is_read_again(tmp_path, caplog):
 def test_quotes_and_comments_in_a_key_are_pointed_out(tmp_path, caplog, secret, warns):
     path = written(tmp_path, f"[shop]\naws_access_key_id = AKID\naws_secret_access_key = {secret}\n")
     assert read_access_keys(path) == {"AKID": secret}
-    assert ("profile shop: quotes or a comment" in caplog.text) == warns
+    assert ("profile shop: quotes and comments" in caplog.text) == warns
     assert secret not in caplog.text

@@ -57,7 +57,7 @@ def ask(connection: socket.socket, exchange: Exchange) -> None:
         reply += chunk
         if not chunk or not exchange.beginning.startswith(reply[: len(exchange.beginning)]):
             error = TimeoutError if reply.startswith(AFTER_A_STALL) else RuntimeError
-            raise error(f"the member answered {reply!r} to {exchange.request!r}")
+            raise error(f"unexpected reply {reply!r} to {exchange.request!r}")
 
 
 @contextlib.contextmanager

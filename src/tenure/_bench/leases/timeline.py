@@ -116,9 +116,9 @@ def attempt(cluster: Cluster) -> tuple[Timeline, bool]:
     cluster.cut_off_leader()
     cut_ns = now_ns()
     term, has_led = reader.call("term"), reader.call("leads")
-    wait_until(lambda: has_written_after(term) or not has_led, "a write of a new leader")
+    wait_until(lambda: has_written_after(term) or not has_led, "a write by a new leader")
     written_ns = now_ns()
-    wait_until(lambda: has_read_after(written_ns, answered=False), "a read of the former leader")
+    wait_until(lambda: has_read_after(written_ns, answered=False), "a read on the former leader")
     time.sleep(MARGIN_S)
 
     reconnected_ns = now_ns()

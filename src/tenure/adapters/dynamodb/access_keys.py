@@ -40,13 +40,17 @@ def read_access_keys(path: str | os.PathLike[str], field: str = "access_keys") -
     pairs = [[profiles.get(profile, name, fallback="") for name in NAMES] for profile in profiles.sections()]
     if not pairs or not all(map(all, pairs)):
         raise CredentialsError(
-            f"{field}: {path} needs profiles, each with {' and '.join(NAMES)}", path=str(path), field=field
+            f"{field}: {path} must contain one or more profiles, each with {' and '.join(NAMES)}",
+            path=str(path),
+            field=field,
         )
     for profile, pair in zip(profiles.sections(), pairs, strict=True):
         if any(map(AMBIGUOUS.search, pair)):
-            logger.warning("%s, profile %s: quotes or a comment count as a part of the key; remove them", path, profile)
+            logger.warning(
+                "%s, profile %s: quotes and comments are treated as part of the key; remove them", path, profile
+            )
         if any("\n" in value for value in pair):
-            logger.warning("%s, profile %s: an indented line counts as a part of the key; remove it", path, profile)
+            logger.warning("%s, profile %s: an indented line is treated as part of the key; remove it", path, profile)
     return dict(pairs)
 
 

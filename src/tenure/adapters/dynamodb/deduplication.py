@@ -183,7 +183,11 @@ def reassemble(reader: Reader, kept: bytes) -> bytes:
     def part(digest: bytes) -> bytes:
         content = reader.get(start + digest)
         if content is None:
-            raise ApiError("InternalServerError", "The request was carried out; its answer is gone", status=500)
+            raise ApiError(
+                "InternalServerError",
+                "The request was carried out, but its response is no longer available",
+                status=500,
+            )
         return content
 
     whole = msgspec.json.decode(part(kept[len(PARTED) + PERIOD_BYTES :]), type=InParts)

@@ -148,7 +148,7 @@ class Forwarder:
             try:
                 upstream = self._reused(id) or await self._dial(group, id)
             except (OSError, CredentialsError) as error:
-                last_error = f"member {id}: {str(error) or 'it does not answer'}"
+                last_error = f"member {id}: {str(error) or 'no response'}"
                 continue
             self._busy.add(upstream)
             try:

@@ -168,7 +168,7 @@ class Connection(asyncio.Protocol):
         if self.head_bytes > MAX_HEAD_BYTES:
             if not self.closing:
                 self.refuse(head_too_large(MAX_HEAD_BYTES))
-            raise ValueError("the head of the request is too large")
+            raise ValueError("the request's URL and headers are too large")
 
     def on_headers_complete(self) -> None:
         """The headers are complete. Refuse the request now if its declared body is too large."""
@@ -209,7 +209,7 @@ class Connection(asyncio.Protocol):
         elif self.transport is not None:
             self.transport.pause_reading()
             if len(self.waiting) > MAX_AHEAD:
-                raise ValueError("too many requests at once")
+                raise ValueError("too many pipelined requests")
 
     # Answering.
 

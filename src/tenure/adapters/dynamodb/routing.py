@@ -102,7 +102,7 @@ class Router:
             if headers[MARK] == self._marks[own] and owner in (None, own):
                 return None
             return unavailable(
-                f"The request was passed to {self._marks[own].decode()}, which is not its group: "
+                f"The request was forwarded to the wrong group ({self._marks[own].decode()}): "
                 "give all members the same settings file"
             )
         if owner is not None:

@@ -111,9 +111,9 @@ def demo(
         raise click.BadParameter(f"a fail-over needs at least {SHORTEST_WITH_FAILURE_S:.0f} s", param_hint="--seconds")
     if url is not None:
         if directory is not None:
-            raise click.UsageError("Give either --dir or --url.")
+            raise click.UsageError("Specify either --dir or --url.")
         if groups > 1:
-            raise click.UsageError("A store in PostgreSQL has one group: give either --groups or --url.")
+            raise click.UsageError("A store in PostgreSQL has only one group: specify either --groups or --url.")
         show_postgresql(url, seconds, rate, kills_chief=fail_leader)
         return
     with contextlib.ExitStack() as stack:
@@ -412,7 +412,7 @@ class Demo:
     @staticmethod
     def _check_failover(failover: Failover | None) -> list[tuple[bool, str]]:
         if failover is None:
-            return [(False, "there was no leader with a lease to stop")]
+            return [(False, "could not stop the leader: no member held a lease")]
         if not failover.seen:
             return [(False, f"no member took over from member {failover.old}")]
         margin_ms = (failover.elected_ns - failover.lease_end_at_most_ns) / 1e6

@@ -123,7 +123,7 @@ class GroupsDemo:
                 )
             elif self._failed is not None and back_at is not None and second >= back_at:
                 self._has_successor, back_at = True, None
-                click.echo(f"Member {leader.id} has taken over. Member {self._failed.id} comes back.")
+                click.echo(f"Member {leader.id} has taken over. Member {self._failed.id} is coming back.")
                 self._wake_failed()
 
     def _show_group(self, second: int, group: int, calls: int) -> None:

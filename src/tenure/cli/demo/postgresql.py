@@ -79,7 +79,10 @@ def run(url: PostgresqlUrl, seconds: float | None, rate: float, *, kills_chief: 
         stack.callback(lambda: background().run(lambda: drop(terms.address)))
         stack.callback(store.close)
         click.echo(f"Three instances use {terms.address}.")
-        click.echo("Each reads a flag, counts, and competes for a role. Ctrl-C ends the demo and drops the store.\n")
+        click.echo(
+            "Each reads a flag, increments a counter, and competes for a role. "
+            "Ctrl-C ends the demo and drops the store.\n"
+        )
         instances = [Instance(number, url, rate / 12) for number in (1, 2, 3)]
         for instance in instances:
             stack.callback(instance.kill)
@@ -92,8 +95,8 @@ def run(url: PostgresqlUrl, seconds: float | None, rate: float, *, kills_chief: 
             sum(int(store.get(f"count/{instance.process.pid}", b"0")) for instance in instances),
         )
         if counted != stored:
-            raise TenureError(f"the instances have counted {counted}, but the store has {stored}")
-        click.echo(f"\nThe store has each of the {counted:,} increments of the running instances once.")
+            raise TenureError(f"the instances made {counted} increments, but the store recorded {stored}")
+        click.echo(f"\nThe running instances made {counted:,} increments, and the store recorded each exactly once.")
 
 
 def show(store: PostgresStore, instances: list[Instance], seconds: float | None, *, kills_chief: bool) -> None:
@@ -123,7 +126,7 @@ def show(store: PostgresStore, instances: list[Instance], seconds: float | None,
             kills_chief = False
             instances.remove(chiefs[0])
             chiefs[0].kill()
-            click.echo(f"Instance {chiefs[0].number} is killed. Another one gets the role when its TTL expires.")
+            click.echo(f"Instance {chiefs[0].number} was killed. Another will take over when the role's TTL expires.")
         if time.monotonic() > began + (changes + 1) * FLAG_S - 2:
             changes += 1
             change_flag(store, instances, COLOURS[changes % len(COLOURS)])
@@ -137,7 +140,7 @@ def change_flag(store: PostgresStore, instances: list[Instance], colour: str) ->
         instance.ask("report")
         if instance.report["flag"] != colour:
             raise TenureError(f"instance {instance.number} read the old flag after the write had returned")
-    click.echo(f"Setting the flag to {colour} took {took}. No instance read the old one afterwards.")
+    click.echo(f"Setting the flag to {colour} took {took}. No instance read the old value afterwards.")
 
 
 def duration(seconds: float | None) -> str:

@@ -40,9 +40,9 @@ CALLS = {
 }
 LEGEND = (
     ("this demo", "Three members run on this machine under a small load. One of them is elected leader."),
-    ("lease", "The time for which the leader may answer reads from memory. It keeps renewing it."),
+    ("lease", "The period in which the leader may serve reads from memory. Renewed continuously."),
     ("grant", "The same for a follower. While it lasts, writes wait until that follower has received them."),
-    ("quorum", "A majority of the members. Without a lease or a grant, a read has to ask one."),
+    ("quorum", "A majority of the members. Without a lease or a grant, a read must contact a quorum."),
     ("term", "Rises with each election."),
     (
         "commit, applied",
@@ -105,14 +105,14 @@ class Failover:
                 (
                     self.elected_ns - self.stopped_ns,
                     "green",
-                    f"member {self.new} is elected in term {self.new_term}, {gap:.0f} ms after the lease's end",
+                    f"member {self.new} is elected in term {self.new_term}, {gap:.0f} ms after the lease ended",
                 )
             )
         if self.first_write_ns:
             events.append((self.first_write_ns - self.stopped_ns, "magenta", f"member {self.new} acknowledges a write"))
         if self.first_lease_read_ns:
             events.append(
-                (self.first_lease_read_ns - self.stopped_ns, "green", f"member {self.new} reads by a lease of its own")
+                (self.first_lease_read_ns - self.stopped_ns, "green", f"member {self.new} reads under its own lease")
             )
         if self.resumed_ns:
             verb = "resumes" if self.how == "pause" else "is started again"
