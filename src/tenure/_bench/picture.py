@@ -280,7 +280,7 @@ def write_html(shapes: Sequence[Shape], findings: Sequence[Finding], path: Path,
     text = text.replace("@GOALS@", "<th>goal</th><th></th>" if goals else "")
     terms = (f"<b>{term}</b>: {html.escape(meaning)}" for term, meaning in explanations(findings).items())
     text = text.replace("@TERMS@", "<br>".join(terms)).replace("@DENSITIES@", DENSITIES).replace("@TAILS@", TAILS)
-    # the only thing in JSON that could end a script element early
+    # Escape "</", which could otherwise end the script element early.
     text = text.replace("@DATA@", json.dumps(data).replace("</", "<\\/"))
     path.write_text(text, encoding="utf-8")
 

@@ -106,7 +106,7 @@ def measure_rounds(
         if turn >= 2 and time.monotonic() > end:
             break
         first = turn % len(series)
-        # A disk with a quota stalls the candidate that comes second, so both orders vary between turns.
+        # A throttled disk slows down whatever runs second, so vary the order of the series and of the two sides.
         one_turn([*indexes[first:], *indexes[:first]], keep=True, ours_first=turn % 2 == 1)
         step()
     for processes in (live.processes, bare.processes):

@@ -1,6 +1,6 @@
 """The measurements of `tenure bench`, with their goals. Printing and saving are left to the caller.
 
-tenure and its reference alternate, so that a brief slowdown of the machine affects both. A row shows the round with
+tenure and its reference are measured alternately, so that a brief slowdown affects both. A row shows the round with
 the median ratio. All child processes are stopped before `run` returns or raises.
 """
 

@@ -127,8 +127,10 @@ class Guard:
         mark = Path(member.directory, TENTATIVE)
         with probe, contextlib.suppress(Closed):
             while mark.exists():
-                sees_group = probe.sees_group()  # check before the status: a founder has a term before its group exists
-                with contextlib.suppress(Timeout):  # another process is taking the member over
+                sees_group = (
+                    probe.sees_group()
+                )  # must come before the status: founders get a term before a group exists
+                with contextlib.suppress(Timeout):  # another process is taking over the member
                     status = store.engine.status()
                     is_replacing = status.member_id != member.id  # a fast replacement leaves no notice
                     is_late = is_replacing or (sees_group and not status.term)

@@ -1,8 +1,8 @@
 """Parses the first argument of `tenure.open` into a store location. Parsing a URL loads no compiled code.
 
 Earlier releases treated any string as a directory. A value passed by the program is therefore still a directory unless
-it is clearly something else, and always if that directory holds a member. `TENURE_URL` is checked more strictly,
-because a typo there must not silently create an empty store.
+it is clearly something else. If a directory of that name holds a member's data, it is always used. `TENURE_URL` is
+checked more strictly, because a typo there must not silently create an empty store.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class Directory:
 
 
 class AnchoredPath(str):
-    """A relative `TENURE_URL` joined to a project folder. Counts as `TENURE_URL` in any working directory."""
+    """A relative `TENURE_URL` resolved against a project folder. Matches `TENURE_URL` from any working directory."""
 
     __slots__ = ()
 
@@ -135,7 +135,9 @@ def anchors_variable(path: str | os.PathLike[str], folder: object) -> bool:
         return False
     spellings = (typed, unquoted(typed), os.path.expanduser(unquoted(typed)))  # noqa: PTH111 - as above
     try:
-        return os.path.realpath(os.path.expanduser(given)) in {os.path.realpath(Path(folder, one)) for one in spellings}  # noqa: PTH111
+        return os.path.realpath(os.path.expanduser(given)) in {  # noqa: PTH111
+            os.path.realpath(Path(folder, spelling)) for spelling in spellings
+        }
     except (OSError, ValueError):  # the working directory is gone, or the value is not a valid path
         return False
 

@@ -106,7 +106,7 @@ def download(address: str, timeout_s: float, token: str | None, tls: ssl.SSLCont
     """Yield the chunks of one member's backup."""
     headers = {"Content-Type": "application/json"} | ({} if token is None else {"Authorization": f"Bearer {token}"})
     try:
-        # A member may be silent for minutes while it takes a snapshot, so first see whether it answers at all.
+        # A member may be silent for minutes while it takes a snapshot, so first check that it is responsive.
         ask_status(address, timeout=max(timeout_s, SLACK_S), tls=tls)
         with contextlib.closing(connection_to(address, timeout_s + SNAPSHOT_S, tls)) as connection:
             connection.request("POST", "/v1/backup", json.dumps({"timeout_s": timeout_s}), headers)

@@ -35,13 +35,13 @@ def ask_status(
 
     Args:
         address: the endpoint, as "host:port".
-        timeout: seconds to wait for the connection, and for each part of the answer.
+        timeout: seconds to wait for the connection, and for each part of the response.
         tls: an HTTPS context from `client_tls`, or None for plain HTTP.
         token: the admin token. If given, reported problems include the names of their keys.
 
     Raises:
         ConnectionError: the connection failed.
-        Timeout: no answer came in time.
+        Timeout: no response arrived in time.
         ProtocolError: the server is not a tenure member.
     """
     status, answer = exchange(address, "GET", "/status", timeout=as_seconds("timeout", timeout), token=token, tls=tls)
@@ -173,7 +173,7 @@ class AdminClient:
 
         Raises:
             ConnectionError: none of the addresses can be reached.
-            OutcomeUnknown: the request was sent, but no answer came.
+            OutcomeUnknown: the request was sent, but no response arrived.
             TenureError: the member reported an error, such as `Unauthorized`.
         """
         deadline = monotonic_s() + as_seconds("timeout", timeout)
@@ -218,7 +218,7 @@ class AdminClient:
 
 
 def checked_answer(address: str, status: int, answer: dict[str, Any]) -> dict[str, Any]:
-    """Return a member's answer, or raise the error that it contains."""
+    """Return a member's response, or raise the error that it contains."""
     if status == 200:
         return answer
     raise wire.error_from_json(answer) or ProtocolError(f"{address} is not an admin endpoint: HTTP status {status}")

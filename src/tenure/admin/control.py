@@ -3,8 +3,8 @@
 Each method validates a request, calls the engine and returns the result as JSON data. Errors propagate. All methods are
 thread-safe. Only a few operations run at a time, so that they never delay status and metrics.
 
-The group does not store admin addresses. `MemberControl` learns them from the settings, and from the requests that add
-members through it.
+The group does not store admin addresses. `MemberControl` learns them from the settings, and from each request to add
+a member that it handles.
 """
 
 from __future__ import annotations

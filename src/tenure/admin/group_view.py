@@ -1,7 +1,7 @@
 """Collects the reports of all members for one member's admin page.
 
 Other members are asked for /status only while the page is open. At most one request to each member is in flight, and
-all viewers share its answer. A member that hangs delays the page by less than a second.
+all viewers share the response. A member that hangs delays the page by less than a second.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Builds the invitation: the data, other than the membership, that a new host needs to join the cluster."""
+"""Builds the invitation, which holds everything that a new host needs to join, except the current membership."""
 
 from __future__ import annotations
 

@@ -70,7 +70,7 @@ class Latencies:
 
 
 class LeaseReadProbe:
-    """Builds a latency histogram from synthetic lease reads. Timing real reads would cost more than they do."""
+    """Builds a latency histogram from synthetic lease reads. Timing a real read would cost more than the read."""
 
     def __init__(self, try_lease_read: Callable[[], int | None]) -> None:
         self._try_lease_read = try_lease_read

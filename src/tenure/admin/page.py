@@ -86,7 +86,7 @@ class Page:
         return self._view(shows_names=shows_names) | {"needs_token": self._has_token}
 
     def check_source(self, headers: Message) -> None:
-        """Refuse a request for stored data from another web site or, without a token, from another machine.
+        """Reject data requests from other web sites and, if the endpoint has no token, from other machines.
 
         The server checks the token itself.
         """

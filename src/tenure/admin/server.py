@@ -3,7 +3,7 @@
 The server runs in Python threads of the member's process. It uses only a report and a `MemberControl`, so it can be
 slow without affecting the group. It serves a bounded number of requests at a time, each within a bounded time; others
 wait in the listen queue. A connection that has not sent a request yet is closed when a later one needs its slot, so
-idle connections delay no request.
+idle connections never delay a request.
 
 A web page that the operator has open must not be able to change anything. Browsers mark a page's requests with Origin
 or Sec-Fetch-Site, so /v1/ refuses requests with either. It also refuses a body that is not declared as JSON, since a
@@ -261,7 +261,7 @@ class BoundedServer(ThreadingHTTPServer):
             old.cancel()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """Ignore clients that have disconnected. Any other error is a fault of the member, and is logged."""
+        """Ignore clients that have disconnected. Any other error is a bug in the member, and is logged."""
         level = logging.DEBUG if isinstance(sys.exception(), OSError) else logging.ERROR
         logger.log(level, "a request from %s failed", client_address, exc_info=sys.exception())
 
@@ -341,7 +341,7 @@ class AdminHandler(BaseHTTPRequestHandler):
         self.do_GET()
 
     def do_POST(self) -> None:
-        """Serve a POST request: an operation under /v1/, or a request of the admin page."""
+        """Serve a POST request: an operation under /v1/, or a request from the admin page."""
         self._carry_out("POST", self.path.partition("?")[0])
 
     def _carry_out(self, method: str, path: str) -> None:
@@ -364,7 +364,7 @@ class AdminHandler(BaseHTTPRequestHandler):
                 self._answer_json(200, answer)
 
     def _operation(self, method: str, path: str, body: bytes) -> Mapping[str, Any] | None:
-        """Run an operation under /v1/. Returns the answer to send, or None if the operation has sent its own."""
+        """Run an operation under /v1/. Returns the response to send, or None if one has already been sent."""
         if path in ("/status", "/metrics", "/health", "/health/leader"):
             raise wire.HttpRefusal(f"{method} is not allowed for {path}", http_code="method_not_allowed")
         control = self.server.control
@@ -408,7 +408,7 @@ class AdminHandler(BaseHTTPRequestHandler):
             send_backup(self, engine, request, lambda seconds: self.server.allow(self.connection, seconds))
 
     def _body(self) -> bytes:
-        """Read the body before refusing anything: a client that is still sending would miss the response."""
+        """Read the body. Do this before sending an error, which a client that is still sending would miss."""
         length = self.headers.get("Content-Length", "")
         if self.headers.get("Transfer-Encoding") is not None or not (length.isascii() and length.isdigit()):
             raise wire.HttpRefusal("Content-Length is needed", http_code="length_required")

@@ -46,7 +46,7 @@ MAX_CHANGES = 32
 DEFAULT_TIMEOUT_S = 10.0
 MAX_TIMEOUT_S = 60.0
 
-# HTTP status by error code. Any other code is a temporary refusal by this member: 503.
+# HTTP status by error code. Any other code means a temporary refusal by this member, and maps to 503.
 STATUSES = {
     "invalid_argument": 400,
     "unauthorized": 401,

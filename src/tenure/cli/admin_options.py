@@ -125,7 +125,7 @@ def trust(ca: Path | None) -> ssl.SSLContext | None:
 
 
 def ask(question: Callable[[], T], *, as_json: bool) -> T:
-    """Run `question` and return its answer. On an error, print it and exit."""
+    """Call `question` and return its result. On an error, print it and exit."""
     from tenure.admin.wire import error_json
     from tenure.errors import NotLeader, OutcomeUnknown, TenureError
 

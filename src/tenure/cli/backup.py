@@ -157,7 +157,7 @@ def restore(
 ) -> None:
     """Restore the backup in FILE to DIRECTORY, for use by one member of a new cluster.
 
-    Instead of DIRECTORY, you can give the URL of a store in PostgreSQL that no instance has opened yet. With --empty,
+    Instead of DIRECTORY, you can pass the URL of a store in PostgreSQL that no instance has opened yet. With --empty,
     you can leave out DIRECTORY if the settings file names it.
     """
     from tenure.migration import backup as backups
@@ -248,7 +248,7 @@ def restore_to_database(file: Path, url: PostgresqlUrl, *, as_json: bool) -> Non
 
 
 def facts_of(work: Callable[[], Manifest], as_json: bool) -> dict[str, Any]:
-    """Run `work` and return a summary of its backup for printing. Exits the process on failure."""
+    """Run `work` and return a summary of the resulting backup for printing. Exits the process on failure."""
     from tenure.migration.unfinished import UNFINISHED
 
     def facts() -> dict[str, Any]:

@@ -89,7 +89,7 @@ def bench(
     groups: bool,
     etcd: bool,
 ) -> None:
-    """Measure lease reads, quorum reads and durable writes on this machine, and compare them with its limits."""
+    """Measure lease reads, quorum reads and durable writes on this machine, and compare them with baselines."""
     try:
         from rich.console import Console
     except ModuleNotFoundError as error:

@@ -21,7 +21,7 @@ class Directory(click.Path):
     def __init__(
         self, in_use: Callable[[Path], bool] | None = None, *, file_okay: bool = False, **options: Any
     ) -> None:
-        """`in_use` is passed to `directory_named`. The default checks for a member's data."""
+        """Create the type. `in_use` is passed to `directory_named`, and by default checks for a member's data."""
         super().__init__(file_okay=file_okay, **options)
         self._in_use = in_use
 

@@ -8,9 +8,10 @@ repeat after a crash:
 
 The directory is created first, so that the host has a durable identity before it is added. An empty directory with the
 id and address of an existing member means that the member lost its disk, and the leader adds the host as a new member.
-This is refused for a member that founded the cluster alone, because it would found a second one. Any other reuse of an
-id is refused too, because its former owner may have voted or made a lease promise. The invitation is saved in the file
-`joined`, so a restart does not depend on other members.
+This is refused for a member that founded the cluster alone, because it would found a second cluster. Any other reuse of
+an id is refused too, because its former owner may have voted or made a lease promise.
+
+The invitation is saved in the file `joined`, so a restart does not depend on other members.
 """
 
 from __future__ import annotations
@@ -85,7 +86,7 @@ class Invitation:
 
 
 def invitation_json(settings: Settings) -> dict[str, Any]:
-    """Build the invitation that a running member sends to a joining host, apart from the membership.
+    """Build the invitation for a joining host. The result does not include the current membership.
 
     Raises:
         Refused: this member's directory does not record the cluster's initial configuration.
@@ -94,10 +95,10 @@ def invitation_json(settings: Settings) -> dict[str, Any]:
 
 
 def invite(answer: Mapping[str, Any]) -> Invitation:
-    """Parse the invitation in a member's answer.
+    """Parse the invitation in a member's response.
 
     Raises:
-        ProtocolError: the answer is not a valid invitation.
+        ProtocolError: the response is not a valid invitation.
     """
     try:
         roster = members_file.parse_roster(answer["roster"])
@@ -302,7 +303,7 @@ class Joiner:
         self._engine = engine
         self._client = client
         self._own = own
-        # Normalised, so that this member recognises its own address in other members' answers.
+        # Normalised, so that this member recognises its own address in other members' responses.
         self._address = format_address(*parse_dial_address("peer", own.peer))
         self._learner = learner
         before = self._own_info()
@@ -330,7 +331,7 @@ class Joiner:
         except (TenureError, OSError) as error:
             self.error = error
         except Exception as error:
-            logger.exception("joining failed")  # perhaps a malformed answer; this host has not joined
+            logger.exception("joining failed")  # perhaps a malformed response; this host has not joined
             self.error = error
         finally:
             self.done.set()

@@ -325,7 +325,7 @@ def line_of(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
 
 @contextmanager
 def other_errors_exit_undecided(directory: str) -> Iterator[None]:
-    """Give unrelated errors exit codes that cannot be mistaken for a result of the check."""
+    """Map unrelated errors to exit codes that cannot be mistaken for a result of the check."""
     from tenure.errors import TenureError
 
     try:

@@ -24,8 +24,10 @@ MEMBER_ID = click.IntRange(1, (1 << 64) - 1)
 def members() -> None:
     """List, add, replace and remove members of a running cluster.
 
-    Any member may be asked; changes are passed on to the leader where its admin address is known. A change returns
-    when it is committed and applied. A new host needs none of these: `tenure serve --join` adds and promotes itself.
+    You can send these commands to any member. It redirects changes to the leader, if it knows the leader's admin
+    address. A command returns once its change is committed and applied.
+
+    You do not need these commands for a host started with `tenure serve --join`, which adds and promotes itself.
     """
 
 
@@ -80,7 +82,7 @@ def add(member_id: int, address: str, **how: Any) -> None:
 @click.argument("member_id", type=MEMBER_ID, metavar="ID")
 @cluster_options
 def replace(member_id: int, **how: Any) -> None:
-    """Let member ID rejoin under a new id, in the same process, after it has lost its data and been restarted.
+    """Let member ID rejoin under a new id after it was restarted without its data. Its process keeps running.
 
     The leader does this automatically at most four times a day. Use this command for further replacements.
     """

@@ -32,7 +32,7 @@ def postgresql() -> None:
 @click.option("--name", default="default", show_default=True, help="The name of the store.")
 @click.option("--role", metavar="ROLE", help="Also grant this role the privileges that instances need.")
 def schema(name: str, role: str | None) -> None:
-    """Print the SQL that creates a store or upgrades its functions. Use it if your service's role may not do so."""
+    """Print the SQL that creates a store or upgrades its functions. Use it if your service lacks the privileges."""
 
     def script() -> str:
         from tenure._postgresql.tables import script

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 __all__ = ["ServedGroup", "check_start"]
 
 MIN_ANSWER_S = 1.0
-FORWARDING_S = 5.0  # how much longer than the owner's own timeout a forwarded request may take
+FORWARDING_S = 5.0  # extra time for a forwarded request, on top of the owning group's timeout
 
 
 def check_start(settings: Settings, *, exercise: bool) -> None:

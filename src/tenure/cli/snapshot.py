@@ -1,6 +1,6 @@
 """`tenure snapshot`: requests a snapshot from one member, or from every member of a cluster.
 
-A settings file is only a starting point. The members supply the current membership, which may have changed since.
+The members in a settings file are contacted first. They report the current membership, which may differ from the file.
 
 Exit codes with a file: 0 every member has a snapshot, 1 a member was missed, 2 invalid arguments.
 """
@@ -40,7 +40,7 @@ def snapshot(
     """Tell members to take a snapshot now, so that they can remove the old part of their logs.
 
     With --admin, the command asks one member. With a settings file, it asks every member in turn, prints a line for
-    each, and exits with code 1 if it missed any.
+    each, and exits with code 1 unless all of them have a snapshot.
     """
     endpoints = endpoints_of(addresses, url, token_file, ca, spans_groups=True)
     if not endpoints.are_from_settings:
@@ -102,7 +102,7 @@ def take(endpoints: Endpoints, address: str, timeout_s: float) -> dict[str, Any]
 
 
 def line_of(outcome: dict[str, Any]) -> str:
-    """Describe a member's answer, or why there is none."""
+    """Format the result of one member's snapshot request, or its error."""
     member = "a member" if outcome["member"] is None else f"member {outcome['member']}"
     label = f"group {outcome['group']}: {member}" if "group" in outcome else member
     if "error" in outcome:

@@ -93,7 +93,7 @@ def status(
 ) -> None:
     """Show the status of the members at these admin addresses (HOST:PORT), and of the members that they know.
 
-    Instead of addresses, you can give a settings file or the URL of a store in PostgreSQL. If you give nothing, the
+    Instead of addresses, you can pass a settings file or the URL of a store in PostgreSQL. With no arguments, the
     command looks for a PostgreSQL URL in $TENURE_URL, then for addresses in $TENURE_ADMIN, and finally for a settings
     file in $TENURE_URL.
     """

@@ -261,7 +261,7 @@ def recovers(state: State) -> bool:
         state = changed(state, at, state.members[at]._replace(term=highest))._replace(messages=frozenset())
         state = last_of(calm.stand(state, at), state)
         for kind in ("ask", "append"):
-            for message in sorted((one for one in state.messages if one.kind == kind), key=lambda one: one.to):
+            for message in sorted((sent for sent in state.messages if sent.kind == kind), key=lambda one: one.to):
                 state = last_of(calm.receive(state, message), state)
             state = last_of(calm.elect(state, at), state)
         if any(True for _ in calm.commit(state, at)):
@@ -317,7 +317,7 @@ def explore(*, start: str = "nothing", terms: int = 2, disks: int = 1, without: 
     return Found(len(before), "", ())
 
 
-# For each rule, the initial state and the number of terms with which its absence causes a violation.
+# For each rule, the initial state and the number of terms needed to find a violation when the rule is omitted.
 SEARCHES: dict[str, tuple[str, int]] = {"all": ("nothing", 1), "echo": ("nothing", 1), "blank": ("a group", 3)}
 
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 __all__ = ["MAX_BYTES", "MAX_STEPS", "Report", "Verdict", "Violation", "check"]
 
 MAX_STEPS = 20_000_000
-"""The step limit per key. Events and configurations visited count as steps, apart from one linear pass."""
+"""The step limit per key. Each event or configuration visited is a step, but one linear pass is not counted."""
 MAX_BYTES = 256 << 20
 """The memory limit per key for visited configurations."""
 

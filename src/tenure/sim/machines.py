@@ -308,7 +308,7 @@ class Bridge:
 
     def _dump(self, member: int) -> bytes:
         data = b"".join(len(piece).to_bytes(8, "little") + piece for piece in self.machines[member].snapshot())
-        # Prefix the index: the states at two indexes may have equal bytes, and a restored member needs its index.
+        # Prepend the index, because a restored member needs it and states at different indexes can be identical.
         framed = self.applied[member].to_bytes(8, "little") + data
         self.stored[hashlib.sha256(framed).digest()] = self.digest(member)
         return framed

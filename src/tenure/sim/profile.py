@@ -66,7 +66,7 @@ class Profile:
     readers: int = 3  # clients that only read, by lease, and stay with a member while it answers
     keys: int = 3  # keys in use at a time; all clients move to fresh keys every `epoch_operations` operations
     epoch_operations: int = 600
-    epoch_unknown: int = 20  # or after this many writes per key with unknown outcome; 0 = no limit
+    epoch_unknown: int = 20  # also move on after this many unknown write outcomes per key; 0 = no limit
 
     # the core's configuration
     tick_ns: int = 10 * MS
@@ -148,8 +148,8 @@ class Profile:
     clock_jump_every_ns: int = 0  # forward jumps
     change_every_ns: int = 0  # membership changes
     wipe_every_ns: int = 0  # a voter loses its disk, if the group can tolerate it; only with `founding`
-    copy_every_ns: int = 0  # never drawn: only a scenario copies a member's directory
-    put_back_every_ns: int = 0  # never drawn: only a scenario restarts a member from that copy
+    copy_every_ns: int = 0  # never random: only a scenario copies a member's directory
+    put_back_every_ns: int = 0  # never random: only a scenario restarts a member from that copy
     replace_every_ns: int = 0  # an operator replaces a voter that lost its disk with a spare
     slow_link_every_ns: int = 0  # messages wait behind a large frame; links are chosen as for a partition
     damage_every_ns: int = 0  # a voter's log loses its tail, if the group can tolerate it; only with `founding`
@@ -490,7 +490,7 @@ def random_profile(seed: int) -> Profile:
     members = rng.among((3, 3, 3, 3, 5, 5, 2, 4, 7, 1))
     pre_vote, check_quorum = rng.hit(75), rng.hit(75)
     if not pre_vote and not check_quorum:
-        every["change"] = 0  # the leader would never learn of a higher term that a re-added member brings
+        every["change"] = 0  # the leader would never learn of a re-added member's higher term
     drawn = Profile(
         members=members,
         spares=rng.between(0, min(3, 7 - members)),

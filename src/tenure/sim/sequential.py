@@ -57,7 +57,10 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class Stuck:
-    """No valid order includes `operation`. The best has `explained` operations, and then predicts `expected`."""
+    """A failed search: no valid order includes `operation`.
+
+    The longest valid order has `explained` operations, after which the model predicts the answer `expected`.
+    """
 
     operation: Asked
     expected: bytes | None

@@ -43,7 +43,7 @@ _UNSAFE = (
 )
 _LIVENESS = ("no operation ended well for too long", "no write ended well for too long")
 
-# Sources of randomness to remove, most valuable first. Each is tried on top of the earlier successes.
+# Sources of randomness to remove, most valuable first. Each removal is kept if the run still fails.
 _PLAIN: tuple[dict[str, int], ...] = (
     {"pass_max_ns": 0},
     {"apply_max_ns": 0, "apply_min_ns": 0},

@@ -55,7 +55,7 @@ class SandboxStore(WithoutMember):
         self._background = SandboxServices(self._groups, self, scheduler)
 
     def _limiter_of(self, key: Key) -> None:
-        """Use no local limiter, so limits are exact. A limiter would use the real clock and leak between tests."""
+        """Disable the local limiter, so limits are exact. It would use the real clock and leak between tests."""
 
     def _end_services(self, timeout_s: float | None = None, caller: Caller | None = None) -> None:
         pass

@@ -97,7 +97,7 @@ class Cluster:
     def _open(self, size: int) -> None:
         ports = self._reservation.enter_context(reserved_ports(size))
         self.addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(ports, 1)}
-        with ThreadPoolExecutor(size) as pool:  # starting mostly waits for the disk
+        with ThreadPoolExecutor(size) as pool:  # start in parallel, since startup is mostly disk I/O
             list(pool.map(self.start, self.addresses))
 
     def _found(self) -> None:

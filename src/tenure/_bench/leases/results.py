@@ -24,7 +24,7 @@ MAX_PERCENT_WITH_MESSAGES = Goal("value", "<=", 0.01)
 
 @dataclass(slots=True)
 class Side:
-    """The calls of one row under one setting of `reads`."""
+    """The timings for one table row, measured with one value of `reads`."""
 
     timings: Rounds = field(default_factory=Rounds)
     rounds: int = 0  # quorum rounds
@@ -62,7 +62,7 @@ class Side:
 
 @dataclass(slots=True)
 class Row:
-    """One call under one load and one delay."""
+    """The results for one kind of call at a given load and network delay."""
 
     call: str
     load: Load

@@ -85,7 +85,7 @@ class Timeline:
 
 
 def record(cluster: Cluster) -> Timeline:
-    """Cut the leader off until another one has written, and then reconnect it."""
+    """Cut the leader off until a new leader has committed a write, then reconnect the old one."""
     cluster.set_delay(DELAY_MS)
     for _ in range(ATTEMPTS):
         timeline, has_led = attempt(cluster)

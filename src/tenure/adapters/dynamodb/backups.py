@@ -1,4 +1,4 @@
-"""The continuous-backup operations. No backups are made; the setting is only stored and reported, for Terraform.
+"""The continuous-backup operations. No backups are made, but the setting is stored and reported for Terraform.
 
 A table is durable because a majority of the members has it on disk.
 """

@@ -32,7 +32,10 @@ class Bill:
     """The capacity that one request used in each table and index."""
 
     def __init__(self, wanted: str | None, *, transaction: bool = False) -> None:
-        """`wanted` is ReturnConsumedCapacity. A transaction costs double, and lists reads and writes separately."""
+        """Start counting. `wanted` is the request's ReturnConsumedCapacity.
+
+        A transaction costs twice as much, and lists its reads and writes separately.
+        """
         self.wanted = wanted not in {None, "NONE"}
         self.detailed = wanted == "INDEXES"
         self.transaction = transaction

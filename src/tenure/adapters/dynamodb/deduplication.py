@@ -1,8 +1,8 @@
 """Deduplicates retried writes.
 
 SDKs give each request an id, and resend it byte for byte when they retry. A write stores its response under a digest of
-the id and the body, in its own transaction. A retry gets that response and changes nothing, on any member and after any
-change of leader. The client token of TransactWriteItems works the same way, but lasts longer.
+the id and the body, in the same transaction. A retry gets that response and changes nothing, on any member and after
+any change of leader. The client token of TransactWriteItems works the same way, but lasts longer.
 
 Responses are grouped by time period, so that a whole period can be dropped.
 
@@ -10,7 +10,7 @@ With `ReturnValues`, a response can be as large as an item. The first large resp
 so that members running older releases can return them too. Later ones store each attribute separately, keyed by a
 digest of its content, so a thousand increments of a counter in a large item store the rest of the item only once.
 Beyond a size limit, the least recently used attributes are dropped. A retry then still changes nothing, but gets an
-error saying that its response is gone.
+error saying that its response is no longer available.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ class InParts(Struct, array_like=True):
     """The stored form of a large response.
 
     Attributes:
-        rest: the answer without its large attributes.
+        rest: the response without its large attributes.
         parts: the keys of the large attributes, without the period prefix.
     """
 
@@ -135,7 +135,7 @@ class Parts:
 def once_per_request(
     work: Callable[[Writer], Answer], now: float, invocation: bytes, operation: str, body: bytes, parts: Parts
 ) -> Callable[[Writer], bytes]:
-    """Wrap `work` so that only the first of identical requests executes it."""
+    """Wrap `work` so that it runs only once, even if the request is retried."""
     digest = digest_of(invocation, operation.encode(), body)
     surplus: list[bytes] = []  # collected over all attempts, because an aborted attempt drops nothing
 
@@ -225,7 +225,7 @@ def once_per_token(
 
 
 def digest_of(*parts: bytes) -> bytes:
-    """Return a short digest of the parts that also depends on their boundaries."""
+    """Return a short digest of the parts. Splitting the same bytes differently gives a different digest."""
     digest = blake2b(digest_size=ID_BYTES)
     for part in parts:
         digest.update(len(part).to_bytes(8, "big"))
@@ -234,7 +234,7 @@ def digest_of(*parts: bytes) -> bytes:
 
 
 def old_answers(reader: Reader, now: float) -> Iterator[bytes]:
-    """Yield the keys of responses that are too old to be retried."""
+    """Yield the keys of stored responses whose retry window has passed."""
     for memory in (INVOCATIONS, TOKENS):
         for key, _ in few_at_a_time(reader, memory.start, memory.key(max(memory.period(now) - 1, 0))):
             yield key

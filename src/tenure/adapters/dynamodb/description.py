@@ -98,7 +98,7 @@ def described_as_deleted(table: Table, context: RequestContext) -> dict[str, Any
 
 
 def described_index(table: Table, index: Index, items: int, size: int, context: RequestContext) -> dict[str, Any]:
-    """Describe one index. It reports the table's size, because its entries hold no items."""
+    """Describe one index. The reported size is the table's, because index entries only point to items."""
     fields: dict[str, Any] = {
         "IndexName": index.name,
         "IndexArn": f"{arn(table.name, context)}/index/{index.name}",

@@ -40,7 +40,7 @@ class Whereabouts(Protocol):
     is_replaced: bool
 
     def candidates(self, group: int) -> list[int]:
-        """Return the members that may get a request for this group, the best first."""
+        """Return the members that can receive a request for this group, in order of preference."""
 
     def is_left(self, group: int, id: int) -> bool:
         """Whether the member is unresponsive and clients are being sent to another."""
@@ -120,7 +120,7 @@ class Upstream(asyncio.Protocol):
 
 
 class Forwarder:
-    """A pool of connections to other groups. Each client connection uses at most one at a time, which bounds it."""
+    """A pool of connections to other groups. It stays bounded because each client uses at most one at a time."""
 
     def __init__(
         self,

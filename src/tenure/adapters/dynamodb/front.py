@@ -47,7 +47,7 @@ class Front:
     """The HTTP side of a `Service`."""
 
     def __init__(self, service: Service, verifier: Verifier | None = None, router: Router | None = None) -> None:
-        """Without a `verifier` every signature is accepted. A `router` is for a store with several groups."""
+        """Wrap a service. Without a `verifier`, any signature is accepted. Pass `router` for a multi-group store."""
         self.service = service
         self.router = router
         self.accept(verifier)
@@ -76,7 +76,7 @@ class Front:
             return Response(404, common(headers), b"")
         try:
             if self.verifier is not None:
-                # Use this machine's wall clock, not the group's date. The client signs with its own clock, and the
+                # Use this machine's wall clock, not the group's time. The client signs with its own clock, and the
                 # check must work without a leader.
                 self.verifier.verify(method, path, headers, body, time.time())
         except ApiError as error:
@@ -144,6 +144,6 @@ def head_too_large(limit_bytes: int) -> Response:
 
 
 def overloaded() -> Response:
-    """Build the response when too many other requests are in progress."""
+    """Build the error response for a server with too many pending requests."""
     error = ApiError("ServiceUnavailable", "Too many pending requests", status=503, retry_after_ms=RETRY_AFTER_MS)
     return finished(refusal(error), {})

@@ -1,7 +1,7 @@
 """An asyncio protocol that serves HTTP/1.1.
 
 A connection's requests are answered in order. Read-ahead is bounded: reading pauses while one request is being answered
-and another is complete. Answering pauses while the client does not read.
+and the next has fully arrived. Responses pause while the client is not reading them.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class Connection(asyncio.Protocol):
     """Serves one client connection."""
 
     def __init__(self, front: Front, clients: Clients) -> None:
-        """The connection adds itself to `clients`, and removes itself when it closes."""
+        """Create the protocol. It stays registered in `clients` for as long as the connection is open."""
         self.front = front
         self.clients = clients
         self.loop = asyncio.get_running_loop()
@@ -87,7 +87,7 @@ class Connection(asyncio.Protocol):
         self.url = b""
         self.headers: dict[bytes, bytes] = {}
         self.head_bytes = 0
-        self.unreported_bytes = 0  # since the parser last reported a header or a part of the body
+        self.unreported_bytes = 0  # received since the parser last reported a header or a part of the body
         self.body = bytearray()
 
     def forget(self) -> None:
@@ -171,7 +171,7 @@ class Connection(asyncio.Protocol):
             raise ValueError("the request's URL and headers are too large")
 
     def on_headers_complete(self) -> None:
-        """The headers are complete. Refuse the request now if its declared body is too large."""
+        """Handle the end of the headers. Rejects the request early if its Content-Length is too large."""
         length = self.headers.get(b"content-length", b"")
         if length.isdigit() and int(length[:20]) > MAX_BODY_BYTES:
             self.refuse(too_large())
@@ -237,7 +237,7 @@ class Connection(asyncio.Protocol):
             self.transport.resume_reading()
 
     def send(self, request: Request, response: Response) -> None:
-        """Write an answer."""
+        """Write a response."""
         self.clients.held_bytes -= len(request.body)
         self.idle_since = self.loop.time()
         if self.transport is None:
@@ -253,7 +253,7 @@ class Connection(asyncio.Protocol):
         self.send_and_close(written(response, keep=False))
 
     def send_and_close(self, data: bytes) -> None:
-        """Send a final response, and delay closing: a client that is still sending would otherwise lose it."""
+        """Send a final response. Closing is delayed, or a client that is still sending would miss the response."""
         self.closing = True
         self.forget()
         if self.transport is not None:

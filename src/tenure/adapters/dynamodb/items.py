@@ -81,7 +81,7 @@ def checked_item(item: object) -> Item:
 
 
 def check_returned(request: SingleWrite) -> None:
-    """PutItem and DeleteItem can return the old item and nothing else."""
+    """Validate ReturnValues for PutItem and DeleteItem, which allow only ALL_OLD or NONE."""
     if request.return_values not in {None, "NONE", "ALL_OLD"}:
         raise invalid("ReturnValues can only be ALL_OLD or NONE")
 

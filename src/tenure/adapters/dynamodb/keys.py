@@ -49,7 +49,7 @@ def number(text: str) -> bytes:
         exponent = len(significant) - len(fraction) - 1
     if len(significant) % 2:
         significant += "0"
-    # Two digits per byte, plus one, so that the terminating zero sorts below all of them.
+    # Pack two digits per byte, and add one so that the terminating zero sorts before any digits.
     pairs = bytes(int(significant[at : at + 2]) + 1 for at in range(0, len(significant), 2))
     magnitude = bytes((exponent - SMALLEST_EXPONENT,)) + pairs + ZERO
     return POSITIVE + magnitude if text[0] != "-" else NEGATIVE + magnitude.translate(COMPLEMENT)
@@ -61,6 +61,6 @@ def hashed(partition: bytes) -> bytes:
 
 
 def after(prefix: bytes) -> bytes | None:
-    """Return the first key above all that begin with `prefix`, or None if there is none."""
+    """Return the smallest key that sorts after every key starting with `prefix`, or None if there is none."""
     kept = prefix.rstrip(b"\xff")
     return kept[:-1] + bytes((kept[-1] + 1,)) if kept else None

@@ -64,7 +64,7 @@ class Maintenance:
     def __init__(
         self, space: Space, *, clock: Callable[[], float] | None = None, max_stream_bytes: int | None = None
     ) -> None:
-        """`clock` overrides the group's date for expiry. `max_stream_bytes` overrides the setting."""
+        """`clock` overrides the group's time for expiry, and `max_stream_bytes` the configured limit."""
         self.space = space
         self.clock = partial(date, space) if clock is None else clock
         config: Config = getattr(space, "config", None) or Config()
@@ -85,7 +85,7 @@ class Maintenance:
             await asyncio.sleep(SHORT_PAUSE_S if busy else PAUSE_S)
 
     async def round(self) -> bool:
-        """Do one step of everything that is due. Returns whether there may be more."""
+        """Run one step of each task that is due. Returns whether more work may remain."""
         present = await self.space.read(lambda reader: list(tables(reader)), consistent=False)
         measuring = await self.space.read(partial(self.streams.follow, present), consistent=False)
         if not self.space.leads:
@@ -125,7 +125,7 @@ class Maintenance:
         return tasks
 
     async def enter(self, present: list[Table]) -> bool:
-        """Backfill some items into new indexes. Returns whether there may be more."""
+        """Backfill some items into new indexes. Returns whether more items may remain."""
         unfinished = {walk_of(table): table.name for table in present if not is_complete(table)}
         self.entered = {walk: self.entered.get(walk) for walk in unfinished}
         entering = False
@@ -169,7 +169,7 @@ class Maintenance:
                 return
 
     def forget_answers(self, writer: Writer) -> None:
-        """Drop some responses that are too old to be retried."""
+        """Drop a batch of stored responses whose retry window has passed."""
         for key in list(islice(old_answers(writer, self.clock()), STEP)):
             writer.delete(key)
 
@@ -213,7 +213,7 @@ def walk_of(table: Table) -> Walk:
 
 
 def enter(name: str, walk: Walk, after: bytes | None, writer: Writer) -> bytes | None:
-    """Do one step of a backfill. Returns where to continue."""
+    """Run one step of a backfill. Returns the position to resume from."""
     table = known(writer, name)
     if table is None or walk_of(table) != walk:
         return None

@@ -29,7 +29,7 @@ def canonical(text: str) -> str:
     """Return the canonical form of the number in `text`.
 
     Raises:
-        ApiError: it is not a number, or cannot be stored exactly.
+        ApiError: `text` is not a number, or cannot be stored exactly.
     """
     if text.isdecimal() and text.isascii() and text[0] != "0" and len(text) <= DIGITS:
         return text

@@ -1,7 +1,7 @@
-"""The result types of operations: an immediate answer, or work to run in one transaction.
+"""The result types of operations: an immediate response, or work to run in one transaction.
 
 Operations first validate everything that does not need the store. Their work may be done more than once, so it must
-have no effects except its answer and its writes.
+have no side effects other than its writes to the store.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Write(NamedTuple):
 
 
 class RequestContext(NamedTuple):
-    """The context of an operation, besides its request."""
+    """The information that an operation needs in addition to the request body."""
 
     now: float
     region: str

@@ -51,7 +51,7 @@ class Sizes:
         return self.first + len(self.sizes)
 
     def follow(self, reader: Reader, stream: Stream) -> bool:
-        """Forget dropped records and measure some new ones. Returns whether there may be more."""
+        """Forget dropped records and measure some new ones. Returns whether more may remain."""
         if not self.sizes or reader.get(streams.record_key(stream.number, self.first)) is None:
             oldest = streams.oldest(reader, stream)
             gone = oldest - self.first
@@ -69,7 +69,7 @@ class Sizes:
     def before(self, date: float, reader: Reader, stream: int) -> int:
         """Return the end of the next batch of records written before `date`.
 
-        A record that precedes an old record is old too, whatever its date: the date may have been corrected.
+        Any record before an expired one also counts as expired, because the clock may have been corrected in between.
         """
         end, distance = self.first, 1
         while distance <= len(self.sizes):
@@ -108,7 +108,7 @@ class Streams:
         return sum(stream.size for stream in self.sizes.values())
 
     def follow(self, present: Iterable[Table], reader: Reader) -> bool:
-        """Measure new records in these tables' streams. Returns whether there may be more."""
+        """Measure new records in these tables' streams. Returns whether more may remain."""
         current = [table.stream for table in present if table.stream is not None]
         self.sizes = {stream.number: self.sizes.get(stream.number) or Sizes() for stream in current}
         more = [self.sizes[stream.number].follow(reader, stream) for stream in current]

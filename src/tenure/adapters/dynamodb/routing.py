@@ -94,7 +94,7 @@ class Router:
         if self.forwarder.is_replaced:
             return unavailable(REPLACED)
         prefixes = set(map(prefix_of, tables_of(request)))
-        if len(prefixes) > 1:  # even within one group, so that programs cannot depend on a lucky hash
+        if len(prefixes) > 1:  # reject even if one group owns them all, so programs cannot rely on a lucky hash
             raise invalid(SEVERAL_PREFIXES)
         own = self._share.group
         owner = slot_of(prefixes.pop()) * self._share.groups // SLOTS if prefixes else None

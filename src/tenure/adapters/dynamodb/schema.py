@@ -9,7 +9,7 @@ All keys of a table or index start with a number that is never reused. Dropping 
     D number hash partition sort    an item
     D number hash partition sort + hash partition sort of the item      an index entry; its value is the offset of the +
     N number                        the item and byte counts of a number, for large tables
-    A, K time id                    an answer kept for a retry (`deduplication`)
+    A, K time id                    a response kept for a retry (`deduplication`)
 """
 
 from __future__ import annotations
@@ -358,7 +358,7 @@ def drop_table(writer: Writer, table: Table) -> None:
 
 
 def drop_number(writer: Writer, number: int) -> None:
-    """Schedule the data under a number for deletion."""
+    """Schedule the data of the table or index with this number for deletion."""
     writer.put(DROPPED + number.to_bytes(NUMBER_BYTES, "big"), b"")
 
 

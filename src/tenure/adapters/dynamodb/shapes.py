@@ -530,7 +530,7 @@ def decode(body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
     """Decode a request body.
 
     Raises:
-        ApiError: it is not JSON, or does not match the schema.
+        ApiError: the body is not JSON, or does not match the schema.
     """
     try:
         return decoder.decode(body)
@@ -544,7 +544,7 @@ def decode(body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
 
 
 def check_entries(body: bytes) -> None:
-    """Reject a large request with too many entries, much faster than decoding them would.
+    """Reject a large request with too many entries before spending time on decoding them.
 
     Raises:
         ApiError: the request has more entries than any operation allows.
@@ -622,7 +622,7 @@ def violated(body: bytes, path: str | None, constraint: str, holds: Callable[[An
     """
     steps = STEP.findall(path or "")
     culprit = (".".join(camel(name) for name, _ in steps if name), None)
-    # Anything may follow the field: invalid JSON, too much nesting, or the same field again with another type.
+    # Decoding stopped at this field, so the rest may be invalid JSON, too deep, or repeat the field with another type.
     with suppress(msgspec.DecodeError, RecursionError, AttributeError, LookupError, TypeError, ValueError):
         culprit = next((pair for pair in values_at(msgspec.json.decode(body), steps) if not holds(pair[1])), culprit)
     return constrained(*culprit, constraint)

@@ -73,7 +73,7 @@ def canonicalize(value: Any, level: int = 1) -> None:
     """Check a value that a client sent and bring it into canonical form, in place.
 
     Raises:
-        ApiError: it is not a valid attribute value.
+        ApiError: the value is not a valid attribute value.
     """
     if type(value) is not dict:
         raise malformed("Unexpected value type in payload")
@@ -184,7 +184,7 @@ def item_size(item: Item) -> int:
 
 
 def value_size(value: Value) -> int:
-    """Return a canonical value's share of an item's size."""
+    """Return the number of bytes that a canonical value adds to an item's size."""
     ((kind, content),) = value.items()
     if kind == "S":
         return text_size(content)

@@ -81,7 +81,7 @@ class Pending:
     changed: Changed
 
     def carry_out(self, writer: Writer, now: float, *, expired: bool = False) -> None:
-        """Perform the write in the same transaction. `now` dates the stream record."""
+        """Perform the write in the same transaction. `now` is the stream record's timestamp."""
         replace(writer, self.table, self.store_key, self.record, self.changed, now, expired=expired)
 
 

@@ -1,1 +1,1 @@
-"""`tenure demo`, built on the other commands, which never import it. The entry point is in `command`."""
+"""`tenure demo`, whose entry point is in `command`. It uses the other commands, but they never import it."""

@@ -256,7 +256,7 @@ class Demo:
         if leadership.get("term") == term and failover.elected_ns:
             failover.first_write_ns = leadership["first_write_ns"]
             failover.first_lease_read_ns = leadership["first_lease_read_ns"]
-            # The event is timestamped when it is logged, which on a busy member can be after the first calls.
+            # The event is timestamped when it is logged, which can be after a busy leader's first calls.
             instants = (failover.elected_ns, failover.first_write_ns, failover.first_lease_read_ns)
             failover.elected_ns = min(filter(None, instants))
 

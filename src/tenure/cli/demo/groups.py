@@ -1,4 +1,4 @@
-"""`tenure demo --groups`: runs a store with several three-member groups and loads it through `tenure.connect`.
+"""`tenure demo --groups`: runs a store with several three-member groups and generates load with `tenure.connect`.
 
 Each group has its own load thread, so the table shows that one leader's failure does not delay the other groups.
 """

@@ -1,4 +1,4 @@
-"""`RedisClients`: the demo's Redis load, which asks each member in turn and checks the answers.
+"""`RedisClients`: the demo's Redis load, which sends commands to each member in turn and checks the replies.
 
 The load increments a counter and reads it back, on the leader and on followers. The counter never decreases, so a value
 lower than an earlier reply is a stale read. An unresponsive member is skipped for a while. A single thread keeps one

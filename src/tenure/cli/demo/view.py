@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 __all__ = ["Failover", "Scene", "Totals", "lease_bar", "legend", "plain_line", "read_table", "render", "totals"]
 
 MS = 1_000_000
-WIDE = 100  # terminal width from which explanations are shown
+WIDE = 100  # minimum terminal width for showing explanations
 # Maximum heights of the framed view and of the failover panel. Each frame accounts for two lines.
 FRAMED_LINES, FAILOVER_LINES = 27, 14
 CALLS = {

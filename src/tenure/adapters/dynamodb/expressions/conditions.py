@@ -1,7 +1,7 @@
 """Binds a condition tree to a request's names and values, giving a predicate on items.
 
-Type errors in the request's own values are refused here, before any item is read. A wrong type in an item makes the
-test false.
+Type errors in the request's own values are refused here, before any item is read. If an item's attribute has the
+wrong type, the test evaluates to false.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def ordered(value: Value) -> tuple[str, Any] | None:
     if kind == "N":
         return kind, numbers.decimal(content)
     if kind == "S":
-        return kind, content  # by code points, which is the order of UTF-8
+        return kind, content  # code point order is the same as UTF-8 byte order
     if kind == "B":
         return kind, a2b_base64(content)
     return None
@@ -296,7 +296,7 @@ def begins_with(value: Value | None, opening: Value | None) -> bool:
 
 
 def contains(value: Value | None, sought: Value | None) -> bool:
-    """Whether a string or binary contains this part, a set this member, or a list this element."""
+    """Evaluate `contains`: look for a substring in a string or binary, or for an element in a set or list."""
     if value is None or sought is None:
         return False
     ((kind, content),) = value.items()

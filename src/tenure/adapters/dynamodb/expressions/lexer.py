@@ -48,7 +48,7 @@ class Tokens:
         """Tokenise `text`. `which` names the request parameter.
 
         Raises:
-            ApiError: it is empty or too long.
+            ApiError: the expression is empty or too long.
         """
         self.which = which
         self.text = text

@@ -22,7 +22,7 @@ __all__ = ["condition", "projection", "update"]
 MAX_OPERATORS = 300
 MAX_IN_OPERANDS = 100
 MAX_LEVELS = 32
-KEPT = 1024  # cached trees of each kind
+KEPT = 1024  # the number of parse trees to cache for each kind of expression
 
 COMPARISONS = frozenset({"=", "<>", "<", "<=", ">", ">="})
 TESTS = {"attribute_exists": 1, "attribute_not_exists": 1, "attribute_type": 2, "begins_with": 2, "contains": 2}

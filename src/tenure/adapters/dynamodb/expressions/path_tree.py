@@ -34,7 +34,7 @@ class PathTree(Generic[T]):
     """A tree of paths, with a value at the end of each."""
 
     def __init__(self, which: str) -> None:
-        """`which` names the request parameter, for errors."""
+        """Create an empty tree. `which` names the request parameter, for errors."""
         self.which = which
         self.root: Branch[T] = Branch()
         self.planted: list[ResolvedPath] = []
@@ -43,7 +43,7 @@ class PathTree(Generic[T]):
         """Add a path.
 
         Raises:
-            ApiError: it overlaps or conflicts with another.
+            ApiError: the path overlaps or conflicts with one that was added earlier.
         """
         branch = self.root
         for depth, part in enumerate(resolved):
@@ -87,7 +87,7 @@ def found(item: Item, resolved: ResolvedPath) -> Value | None:
 
 
 def project(item: Item, branch: Branch[T]) -> Item:
-    """Return the parts of an item that the paths select, inside their parents. Missing parts are left out."""
+    """Return the parts of an item that the paths select, preserving their nesting. Missing parts are left out."""
     chosen: Item = {}
     branches = branch.branches
     if len(branches) > len(item) + FEW_NAMES:  # AttributesToGet can be arbitrarily long

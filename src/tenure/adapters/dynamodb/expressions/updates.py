@@ -70,7 +70,7 @@ class Update:
         """Combine the changes of the expression `which`.
 
         Raises:
-            ApiError: two of them have the same path, or one path contains the other.
+            ApiError: two changes have the same path, or one path contains the other.
         """
         self.which = which
         self.changes = list(changes)
@@ -85,7 +85,7 @@ class Update:
         return self.path_tree.root.branches
 
     def applied(self, item: Item | None, key: Item) -> Item:
-        """Return the updated item. If there was none, create one with `key`."""
+        """Return the updated item. If the item did not exist, create it from `key`."""
         allowance = Allowance() if len(self.changes) > FEW_CHANGES else None
         if item is not None and allowance is None:
             return changed(item, self.path_tree.root, item)
@@ -159,7 +159,7 @@ def wrong_type(which: str) -> Exception:
 
 
 def bind(which: str, actions: Iterable[Action], substitutions: Substitutions) -> Update:
-    """Bind `actions` to an update. `which` names the request parameter."""
+    """Build an `Update` from `actions`. `which` names the request parameter."""
     return Update(which, [bound(which, action, substitutions) for action in actions])
 
 
