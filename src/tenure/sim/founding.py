@@ -261,7 +261,7 @@ def recovers(state: State) -> bool:
         state = changed(state, at, state.members[at]._replace(term=highest))._replace(messages=frozenset())
         state = last_of(calm.stand(state, at), state)
         for kind in ("ask", "append"):
-            for message in sorted((sent for sent in state.messages if sent.kind == kind), key=lambda one: one.to):
+            for message in sorted((sent for sent in state.messages if sent.kind == kind), key=lambda sent: sent.to):
                 state = last_of(calm.receive(state, message), state)
             state = last_of(calm.elect(state, at), state)
         if any(True for _ in calm.commit(state, at)):
