@@ -83,8 +83,16 @@ def test_a_url_that_was_joined_to_a_folder_is_refused(variables, tmp_path):
     [
         ({"max_memory_bytes": 9}, {}, "TENURE_MAX_MEMORY_BYTES is ignored, since the program opens the directory"),
         ({"url": "other"}, {}, "TENURE_URL is ignored"),
-        ({"url": "data", "cluster": "a"}, {"cluster": "b"}, "TENURE_CLUSTER is ignored, since an argument"),
-        ({"url": "data", "member_id": 2}, {"member_id": 3}, "TENURE_MEMBER_ID is ignored, since an argument"),
+        (
+            {"url": "data", "cluster": "a"},
+            {"cluster": "b"},
+            "TENURE_CLUSTER is ignored, since the program passes a different value",
+        ),
+        (
+            {"url": "data", "member_id": 2},
+            {"member_id": 3},
+            "TENURE_MEMBER_ID is ignored, since the program passes a different value",
+        ),
         ({"url": "data", "reads": "lease"}, {"config": tenure.Config(reads="everywhere")}, "TENURE_READS is ignored"),
         ({"url": "data", "redis_password": "a"}, {}, "TENURE_REDIS_PASSWORD is ignored, since the member has no"),
         ({"url": "data", "admin": "127.0.0.1:1"}, {}, "TENURE_ADMIN is ignored, since the member has no admin"),
