@@ -182,8 +182,8 @@ def watch_sigterm() -> None:
         if not warned and replaces_uvicorns(handler):
             warned.append(True)
             logger.warning(
-                "the application has replaced uvicorn's SIGTERM handler, so a stop may interrupt scheduled jobs and "
-                "leave locks held: close the store at the end of the application's lifespan"
+                "the application has replaced uvicorn's SIGTERM handler, so stopping the server may interrupt "
+                "scheduled jobs and leave locks held: close the store at the end of the application's lifespan"
             )
 
 

@@ -44,7 +44,7 @@ def shake_hands(
         if readable([connection], BUSY_MS):
             reply = receive(connection)
         elif monotonic_s() > deadline:
-            raise TimeoutError("the holder does not answer")
+            raise TimeoutError("the process that holds the member is not responding")
         else:
             reply = ask_greeter(connection, directory, deadline)
     handshake, descriptors = reply
@@ -52,8 +52,8 @@ def shake_hands(
         raise TurnedAway(str(handshake)) if isinstance(handshake, Closed) else handshake
     if handshake["protocol"] != PROTOCOL:
         raise Refused(
-            f"process {handshake['pid']} holds the member with an incompatible version of tenure: "
-            "stop all processes that share the directory, and start them with one version"
+            f"process {handshake['pid']} holds the member with an incompatible version of tenure: stop all processes "
+            "that share the directory, and restart them all with the same version"
         )
     return handshake, descriptors
 

@@ -220,7 +220,7 @@ class Holder:
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE):
                     raise self._too_many_files() from error
-                handshake["not_exported"] = f"the holder cannot share it: {error}"
+                handshake["not_exported"] = f"the process that holds the member cannot share its memory: {error}"
         try:
             send(
                 connection,

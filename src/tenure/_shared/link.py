@@ -158,7 +158,7 @@ class Link:
             return "this process holds the member itself; pass keeper=True to tenure.open"
         if attachment.releases is None:
             return "the store is in PostgreSQL, or an older release holds its member"
-        return "the kernel or a sandbox refuses pidfd_open" if attachment.releases.lacks_pidfd else None
+        return "the kernel or a sandbox does not allow pidfd_open" if attachment.releases.lacks_pidfd else None
 
     def _distinct_requests(self) -> list[Request]:
         """Keep only the first request for each set of arguments, so that reopening a store sends no message."""
@@ -247,7 +247,7 @@ class Link:
             self._wants_keeper = False
             with contextlib.closing(holder_lock):  # a failing keeper keeps its copy of the lock until it exits
                 if reason := self._farewell.get("reason"):
-                    logger.warning("the member of %s is opened again, since %s", self.directory.path, reason)
+                    logger.warning("the member of %s is being reopened because %s", self.directory.path, reason)
                 return self._start_keeper(holder_lock)
         self.opening = True
         try:

@@ -101,7 +101,7 @@ def exporter_of(machine: KeyValueMachine) -> tuple[Exporter | None, str]:
     try:
         return Exporter(machine), "the member is not running"
     except OSError as error:
-        return None, f"the holder cannot share it: {error}"
+        return None, f"the process that holds the member cannot share its memory: {error}"
 
 
 class MemberTenant:

@@ -125,7 +125,10 @@ class Comparison:
 
     def _void(self, reason: str) -> None:
         if self._watch is not None:
-            self._progress.note(f"{reason}; all keys will be compared again, and a switch takes longer until then")
+            self._progress.note(
+                f"{reason}; all keys will be compared again, and switching over will take longer until that "
+                "comparison has finished"
+            )
         elif not self._sweep_at:
             return  # the first sweep has not begun
         self.close()
@@ -187,7 +190,7 @@ class Comparison:
 
     def _wait_for_switch(self, reason: str) -> None:
         self._sweep_at = math.inf
-        self._progress.note(f"{reason}, so all keys are compared at the switch")
+        self._progress.note(f"{reason}, so all keys will be compared when you switch over")
 
     def _examine_all(self) -> Iterator[None]:
         """Sweep all keys, yielding after each batch. SCAN only misses keys that change during the sweep."""

@@ -198,12 +198,12 @@ class Replay:
             if not isinstance(results, ErrorReply):
                 self._accepted(batch, results[1:])
                 if error := first_error(results[-1:]):
-                    raise MigrationError(f"{self._target.name} refuses writes: {error}")
+                    raise MigrationError(f"{self._target.name} is rejecting writes: {error}")
                 return None
             own_error = first_error(queued[: len(before)] + queued[len(before) + len(batch) :])
             error = own_error or first_error(queued) or results
             if own_error or not batch or error.rpartition("because of: ")[2].startswith(FATAL):
-                raise MigrationError(f"{self._target.name} refuses writes: {error}")
+                raise MigrationError(f"{self._target.name} is rejecting writes: {error}")
             if error is results:
                 return results
             batch = self._accepted(batch, queued[len(before) :])
@@ -223,6 +223,6 @@ class Replay:
         if (command_name := name.decode(errors="replace")) not in self.skipped:
             self.skipped[command_name] = reason
             self._progress.note(
-                f"the target refuses a {command_name} command ({reason}); "
-                "the keys that differ will be copied again at the switch"
+                f"the target rejected a {command_name} command ({reason}); the keys that differ will be copied again "
+                "when you switch over"
             )

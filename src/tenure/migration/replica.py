@@ -143,8 +143,8 @@ class Replica:
         if reply[1:].startswith(TRANSIENT):
             raise Interrupted(f"{self._connection.name}: {reply[1:]}")
         raise MigrationError(
-            f"{self._connection.name} does not accept a replica ({reply[1:]}): allow PSYNC and REPLCONF for this user, "
-            "or stop the writers and import without --follow"
+            f"{self._connection.name} rejected the replication request ({reply[1:]}): allow PSYNC and REPLCONF for "
+            "this user, or stop the writers and import without --follow"
         )
 
     def receive_dump(self, progress: Progress) -> IO[bytes]:

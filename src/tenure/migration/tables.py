@@ -82,7 +82,7 @@ class Endpoint:
             ) from error
         if not self._has_throttled:
             self._has_throttled = True
-            self._progress.note(f"{self.url} is throttling requests, so the copy slows down ({error})")
+            self._progress.note(f"{self.url} is throttling requests, so the copy will take longer ({error})")
 
     def pages(self, operation: str, last: str, start: str, **request: Any) -> Iterator[Any]:
         """Yield the pages of a listing, passing each response's `last` field as the next request's `start`."""
@@ -212,7 +212,9 @@ class TableCopy:
             if table is None or table["TableStatus"] == "CREATING":
                 continue
             if key_types(table) != self._key_types:
-                raise MigrationError(f"table {self._name} has a different primary key at {self._target.url}: delete it")
+                raise MigrationError(
+                    f"table {self._name} has a different primary key at {self._target.url}: delete the table there"
+                )
             return
 
     def _describe_target(self) -> Any:

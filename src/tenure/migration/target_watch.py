@@ -22,7 +22,7 @@ class TargetWatch:
             replies = connection.run([tracking, (b"SUBSCRIBE", b"__redis__:invalidate")])
         if error := first_error(replies):
             connection.close()
-            raise MigrationError(f"{connection.name} refuses CLIENT TRACKING or SUBSCRIBE ({error})")
+            raise MigrationError(f"{connection.name} rejected CLIENT TRACKING or SUBSCRIBE ({error})")
 
     def close(self) -> None:
         """Stop watching."""

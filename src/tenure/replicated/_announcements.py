@@ -62,7 +62,9 @@ class Announcements:
             self.is_ready = True
         except TenureError as error:
             if not isinstance(error, Closed):
-                logger.error("member %d cannot announce its commands: %s", self._engine.member_id, error)
+                logger.error(
+                    "member %d cannot announce its commands to the other members: %s", self._engine.member_id, error
+                )
             self._error = error
         self._ended.notify()
 
@@ -129,7 +131,8 @@ class Announcements:
         if name is None or name not in self._machine.commands:
             raise refuse(
                 "method",
-                f"{method!r} is not a command of {cls.__name__}: pass {cls.__name__}.name, marked with @command",
+                f"{method!r} is not a command of {cls.__name__}: pass a method that is marked with @command, as in "
+                f"{cls.__name__}.name",
             )
         if (why := mismatch(self._machine.commands[name], positional, keywords)) is not None:
             raise refuse("args", f"{cls.__name__}.{name}: {why}")
@@ -143,8 +146,8 @@ class Announcements:
         """Raise `CommandUnavailable` unless all members accept the call, given the result of `current`."""
         if ids := self._members_among(lacking(announced, name, shape)):
             raise CommandUnavailable(
-                f"the command {name} is missing on {named(ids)}, or takes different arguments there: start the same "
-                "version there, or remove a member that is permanently gone",
+                f"the command {name} is missing on {named(ids)}, or takes different arguments there: deploy the same "
+                "version of your code there, or remove any member that is permanently gone",
                 members=ids,
             )
         declared = declared_by(type(self._machine.owner), name)

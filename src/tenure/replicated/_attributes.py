@@ -104,8 +104,8 @@ class Attributes:
         for name in sorted(self._local_names.intersection(vars(self.owner))):
             self._local_names -= {name}
             logger.warning(
-                "the stored %s has an attribute %s, which hides the local class attribute: delete it in a command, or "
-                "give the class attribute another name",
+                "the stored %s has an attribute %s, which hides the local class attribute: delete the stored "
+                "attribute in a command, or rename the class attribute",
                 type(self.owner).__name__,
                 name,
                 extra={"event": "class_attribute"},
@@ -157,8 +157,8 @@ def check_local_names(owner: object) -> frozenset[str]:
     if own := sorted(names.intersection(vars(owner))):
         raise refuse(
             "factory",
-            f"{cls.__name__}.{own[0]} is local, but is an instance attribute, and those are always replicated: set it "
-            f"in the class body or as {cls.__name__}.{own[0]} = ..., not as self.{own[0]}",
+            f"{cls.__name__}.{own[0]} is local, but it is set on the instance, and instance attributes are always "
+            f"replicated: set it in the class body or as {cls.__name__}.{own[0]} = ..., not as self.{own[0]}",
         )
     return names
 
@@ -172,5 +172,5 @@ def check_layout(owner: object) -> None:
             raise refuse(
                 "factory",
                 f"{base.__name__} keeps state outside __dict__, where it is not replicated: use a plain class without "
-                "__slots__, and make a dict or a list one of its attributes",
+                "__slots__, and keep a dict or list in an attribute instead of subclassing it",
             )

@@ -145,8 +145,8 @@ class ClassAttributes:
             self._has_copied_sentinel = True
             if not had_copied:
                 logger.error(
-                    "member %d: the state of %s has a bare object(), and its copy in a snapshot is not %s. Store None "
-                    "or a member of an Enum, which keep their identity",
+                    "member %d: the state of %s has a bare object(), which will no longer be identical to %s after a "
+                    "snapshot is restored. Use None or an Enum member instead, since they keep their identity",
                     self._member_id,
                     type(self._owner).__name__,
                     " or ".join(self._sentinels),
@@ -180,12 +180,17 @@ class ClassAttributes:
             self._were_slow.add(key)
         elif key not in self._named_as_slow:
             self._named_as_slow.add(key)
-            self._advise_local(key, f"takes {spent_s * 1000:.0f} ms to compare, at each snapshot and each rollback")
+            self._advise_local(
+                key, f"takes {spent_s * 1000:.0f} ms to compare, which slows down every snapshot and rollback"
+            )
 
     def _note_state(self, key: Key) -> None:
         if key not in self._named_as_state:
             self._named_as_state.add(key)
-            what = "is state now: rollbacks and restarts restore it, and deployments no longer change it"
+            what = (
+                "is now part of the replicated state: rollbacks and restarts restore its value, and deploying new "
+                "code no longer changes it"
+            )
             self._advise_local(key, what, ". If commands do change it, no action is needed")
 
     def _advise_local(self, key: Key, what: str, otherwise: str = "") -> None:
@@ -222,7 +227,7 @@ class ClassAttributes:
         elif key[0] in self._shared:
             self._report(key, SHARED)
         elif now.data is None or self._initial.get(key, ABSENT).data is None:
-            self._report(key, "pickle cannot write it")
+            self._report(key, "it cannot be pickled")
         else:
             self._note_state(key)
             return True
@@ -244,8 +249,8 @@ class ClassAttributes:
             what = f"global {holder.__name__}.{name}"
         logger.log(
             logging.WARNING if key in self._maybe_caches else logging.ERROR,
-            "member %d: the %s has changed, but %s. So snapshots lack it, and rollbacks do not undo it: if it is "
-            "state, keep it in a new attribute of the object%s",
+            "member %d: the %s has changed, but %s. The change is not saved in snapshots or undone by rollbacks. If "
+            "the value is part of your state, keep it in a new attribute of the object%s",
             self._member_id,
             what,
             why,

@@ -54,8 +54,9 @@ class Lengths:
         names = [name for name, value in dict(vars(self._owner)).items() if id(value) in changed]
         self._has_reported, self._containers, self._lengths = True, [], []
         logger.error(
-            "%s.%s has changed outside a command, so this member now differs from the others. A function given to "
-            "read must not change the state: access a defaultdict with get() or `in`, and return copies of containers",
+            "%s.%s has changed outside a command, so this member now differs from the others. A function passed to "
+            "read() must not change the state: access a defaultdict with get() or `in`, and return copies of "
+            "containers",
             type(self._owner).__name__,
             " and ".join(names),
             extra={"event": "changed_by_read"},

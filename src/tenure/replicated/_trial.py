@@ -50,9 +50,9 @@ class Trial:
         if not self._has_reported:
             self._has_reported = True
             logger.warning(
-                "the snapshots of %s are not test-loaded, since the stored class %s %s. So a snapshot that pickle "
-                "cannot load could replace the log: test restarting from a snapshot, or keep that class out of the "
-                "state",
+                "the snapshots of %s are not test-loaded, since the stored class %s %s. A snapshot that pickle "
+                "cannot load could therefore go unnoticed and replace the log. Test restarting from a snapshot, or "
+                "keep that class out of the state",
                 self._root.__name__,
                 cls.__qualname__,
                 why,

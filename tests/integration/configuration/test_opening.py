@@ -169,7 +169,7 @@ def test_a_sole_member_gets_a_redis_address_from_a_variable(variables):
         ({"members": "1=a:1,2=b:1", "cluster": "shop"}, "set TENURE_MEMBER_ID"),
         ({"members": "1=a:1"}, "needs a name"),
         ({"reads": "fast"}, "reads: 'fast'"),
-        ({"secret": "sesame"}, "less than 32 characters"),
+        ({"secret": "sesame"}, "shorter than 32 characters"),
     ],
 )
 def test_a_wrong_variable_is_named(values, cause, variables):
@@ -196,7 +196,7 @@ def test_a_secret_file_with_dockers_mode_is_accepted(variables, caplog):
     variables(url="data", secret_file=written("secret", SECRET, 0o444))
     with tenure.open() as store:
         assert store.engine.config.members_are_known
-    assert "every user of this machine may read secret" in caplog.text
+    assert "every user of this machine can read secret" in caplog.text
 
 
 def test_a_url_of_members_starts_no_engine():

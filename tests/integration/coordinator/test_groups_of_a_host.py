@@ -139,7 +139,7 @@ def test_what_reaches_only_the_first_group_says_so(caplog, tmp_path, groups):
         dump, url = str(tmp_path / "keys.rdb"), f"redis://{address}"
         for command, text in (
             (["export", url, dump], "are left out"),
-            (["import", dump, url, "--replace"], "go there"),
+            (["import", dump, url, "--replace"], "imported into that group"),
         ):
             done = subprocess.run(
                 [sys.executable, "-m", "tenure", *command], capture_output=True, text=True, check=True

@@ -98,10 +98,10 @@ def test_a_port_of_the_systems_choice_is_told_to_others(tmp_path):
 @pytest.mark.parametrize(
     ("address", "listen", "what"),
     [
-        ("0.0.0.0:7101", None, "cannot be dialled"),
+        ("0.0.0.0:7101", None, "is a wildcard address"),
         ("::1:7101", None, "in brackets"),
         ("redis://127.0.0.1:7101", None, "not a URL"),
-        ("two words:7101", None, "neither a numeric address nor a name"),
+        ("two words:7101", None, "neither an IP address nor a valid host name"),
         ("nobody.invalid:7101", None, 'set a separate listen address, such as "0.0.0.0:7101"'),
         ("one.example:7101", "one", 'not "host:port"'),
         ("one.example:7101", "0.0.0.0:7101", "insecure"),

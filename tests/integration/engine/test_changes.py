@@ -83,7 +83,7 @@ def test_a_learner_that_does_not_run_is_not_promoted(clusters):
     first = clusters(1, config=FAILOVER).engines[1]
     first.add_learner(2, address := free_addresses([2])[2])
     wait_until(lambda: first.peers()[0].trouble)
-    named = f"member 2 is a learner, but cannot be reached at {address}: nothing listens there"
+    named = f"member 2 is a learner, but cannot be reached at {address}: nothing is listening there"
     with pytest.raises(errors.LearnerBehind, match=named):
         first.promote(2)
 

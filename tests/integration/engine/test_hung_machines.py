@@ -122,7 +122,7 @@ def test_a_transfer_avoids_a_member_that_hangs(group, blocked):
     leader = cluster.engines[1]
     leader.propose(b"wait")
     wait_until(lambda: counter(leader, "hung_peers") == 1)
-    with pytest.raises(ProposalRefused, match="state machine hangs"):
+    with pytest.raises(ProposalRefused, match="state machine is not responding"):
         leader.transfer_leadership(blocked)
     assert leader.transfer_leadership() == 5 - blocked
     cluster.machines[blocked].gate.set()

@@ -240,7 +240,7 @@ def test_a_function_that_delays_commands_is_logged_with_its_name(shop, pool, cap
     monkeypatch.setattr(guarded_machine, "SLOW_READER_S", SHORT_S)
     with reading(shop, pool) as result:
         answer = pool.submit(shop.dispatch, b"add a 1")
-        wait_until(lambda: "given to Coordinator.read has not returned" in caplog.text)
+        wait_until(lambda: "passed to Coordinator.read has not returned" in caplog.text)
     result.result(HANG_S)
     answer.result(HANG_S)
     assert "reading.<locals>.stay" in caplog.text

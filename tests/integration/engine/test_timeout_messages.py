@@ -71,7 +71,7 @@ def test_before_the_first_start_it_names_the_missing_founder(founders, kind, cal
 
 @pytest.mark.parametrize(("kind", "call"), cases("open", "connect"))
 def test_without_a_majority_it_names_the_unreachable_voters(survivors, kind, call):
-    sentence = "cannot reach members 2 and 3, and no call succeeds with fewer than 2 of the 3 voters"
+    sentence = "cannot reach members 2 and 3, and no call can succeed with fewer than 2 of the 3 voters"
     wait_until(lambda: sentence in message_of(call, survivors[kind]), sentence)
 
 

@@ -110,7 +110,7 @@ def test_a_log_of_a_newer_version_stops_the_member_and_is_left_whole(clusters, c
     caplog.set_level(logging.ERROR, "tenure.engine")
     engine = made.start(1)
     wait_until(lambda: engine.state is State.FAILED and caplog.records, "the member stops")
-    with pytest.raises(MemberFailed, match="start it with a newer version") as caught:
+    with pytest.raises(MemberFailed, match="start the member with a newer version") as caught:
         engine.linearizable_read()
     assert caught.value.cause == engine.status().failure == "newer_format"
     assert "newer version" in caplog.records[0].message

@@ -236,7 +236,7 @@ def test_a_full_target_ends_the_copy(start):
     with (
         LocalCluster(1, redis=True, config=dataclasses.replace(STABLE, max_memory_bytes=1 << 20)) as small,
         client_of(small.leader.engine) as target,
-        pytest.raises(MigrationError, match=r"refuses writes after \d+ keys: OOM"),
+        pytest.raises(MigrationError, match=r"stopped accepting writes after \d+ keys: OOM"),
     ):
         copy(source.url, target)
 

@@ -212,7 +212,7 @@ def test_a_value_above_16_mib_needs_no_repair(start):
 
     with LocalCluster(1, redis=True) as alone, client_of(alone.leader.engine) as target:
         follow(source, target, write, notes, check=False)
-        assert [note for note in notes if "refuses" in note or "copied again" in note] == []
+        assert [note for note in notes if "rejected" in note or "copied again" in note] == []
         assert (target("STRLEN large"), target("GET count")) == (17 << 20, b"2")
 
 
@@ -230,7 +230,7 @@ def test_a_transaction_above_the_limit_of_the_target_arrives_in_parts(start):
         client_of(small.leader.engine) as target,
     ):
         assert follow(source, target, write, notes).different == []
-        assert [note for note in notes if "refuses" in note or "copied again" in note] == []
+        assert [note for note in notes if "rejected" in note or "copied again" in note] == []
         assert assert_equal(source, target) == 7
 
 
@@ -239,7 +239,7 @@ def test_a_switch_without_the_source_lists_the_commands_that_were_refused(start,
 
     class Killing(Notes):
         def note(self, message):
-            if "refuses a ATTACH" in message:
+            if "rejected a ATTACH" in message:
                 monkeypatch.setattr(following, "RETRY_S", 0)
                 monkeypatch.setattr("tenure.migration.connection.RETRY_S", 0.3)
                 os.kill(source.info("server")["process_id"], signal.SIGKILL)
@@ -261,7 +261,7 @@ def test_the_effects_of_a_refused_command_are_copied_at_the_switch(start, member
     source, notes = start("redis-server", "--rename-command", "RENAME", "RELABEL"), Notes()
     source("SET old 1 EX 7200")
     follow(source, member, lambda: source("RELABEL old new"), notes, check=False)
-    assert any("refuses a RELABEL command" in note for note in notes)
+    assert any("rejected a RELABEL command" in note for note in notes)
     assert notes[-1] == "1 keys copied again, 1 deleted"
     assert_equal(source, member)
 
@@ -279,7 +279,7 @@ def test_commands_that_the_source_rewrites_need_no_repair(start, member, program
         *["HINCRBYFLOAT prices tea 0.25"] * 2,
     ]
     report = follow(source, member, lambda: list(map(source, lines)), notes)
-    assert [note for note in notes if "refuses" in note or "copied again" in note] == []
+    assert [note for note in notes if "rejected" in note or "copied again" in note] == []
     assert (report.refused, report.different, assert_equal(source, member)) == ({}, [], 3)
 
 

@@ -66,7 +66,7 @@ def test_the_switch_waits_while_the_primary_is_silent(primary, replica, member):
         os.kill(process, signal.SIGSTOP)
         os.waitid(os.P_PID, process, os.WSTOPPED | os.WNOWAIT)
 
-    notes = Reacting("waits until it hears", lambda: os.kill(process, signal.SIGCONT))
+    notes = Reacting("on hold until the replica hears", lambda: os.kill(process, signal.SIGCONT))
     assert follow(replica, member, fall_silent, notes) == Report(1)
     assert notes.steps == []
 

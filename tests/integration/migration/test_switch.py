@@ -186,7 +186,7 @@ def test_a_target_without_tracking_is_compared_at_the_switch(start):
     source("MSET same 1 changed 1")
     source("EXPIRE same 7200")
     assert follow(source, target, lambda: target("INCR changed"), notes).different == ["b'changed'"]
-    assert any("all keys are compared at the switch" in note for note in notes)
+    assert any("all keys will be compared when you switch over" in note for note in notes)
     assert 0 < target("TTL same") <= 7200
 
 

@@ -272,7 +272,7 @@ def test_a_function_makes_each_connection(site):
         network.point(site.server.port)
         assert store.increment("key") == 2
         assert len(made) == connections(store) == 2
-    with pytest.raises(InvalidArgument, match="give a URL"):
+    with pytest.raises(InvalidArgument, match="pass a URL"):
         tenure.open(lambda: None, shared=True)
 
 

@@ -106,7 +106,7 @@ def test_a_folder_that_others_can_enter_is_refused(site, tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     (tmp_path / f"tenure-{os.geteuid()}").mkdir()
     (tmp_path / f"tenure-{os.geteuid()}").chmod(0o777)
-    with pytest.raises(StorageError, match=r"not a private folder.*TMPDIR"):
+    with pytest.raises(StorageError, match=r"owned by the current user.*TMPDIR"):
         site.open(shared=True)
 
 

@@ -131,7 +131,7 @@ def test_a_leader_behind_a_growing_backlog_gives_way(tmp_path, network, caplog):
                     network.directions[leader.id, other].bytes_per_s = SLOW_BYTES_PER_S
                 for wire in wires:  # a send of more than 8 MiB would wait for the slow links
                     wire.send(encode("SET", "file", bytes(MIB // 8)) * 56)
-                wait_until(lambda: f"member {leader.id} no longer leads" in caplog.text, "it steps down")
+                wait_until(lambda: f"member {leader.id} is no longer the leader" in caplog.text, "it steps down")
             if f"member {leader.id}: its messages took too long" in caplog.text:
                 return leader
             network.hurry(leader.id)  # a stall of the machine has caused an election

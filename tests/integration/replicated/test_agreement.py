@@ -94,7 +94,9 @@ def test_undoing_a_bad_deployment_restores_the_state(deploy, tmp_path, caplog):
     for _ in range(2):
         caplog.clear()
         assert balance_and_codes(deploy(PROGRAM, STRICTER).Bank, tmp_path) == (0, ["answers_differ"])
-        assert "closes without a snapshot (this code has answered earlier calls differently" in caplog.text
+        assert (
+            "closing without a snapshot (the current code returned different results for earlier calls" in caplog.text
+        )
     assert balance_and_codes(deploy(PROGRAM).Bank, tmp_path) == (3000, [])
 
 

@@ -126,7 +126,7 @@ def test_a_local_constant_stays_in_the_fingerprint(deploy):
 
 
 def test_an_attribute_of_the_object_is_refused(deploy, tmp_path):
-    with pytest.raises(InvalidArgument, match=r"Shop\.orders is local, but is an instance attribute"):
+    with pytest.raises(InvalidArgument, match=r"Shop\.orders is local, but it is set on the instance"):
         Replicated(deploy(PROGRAM, ('"TAX"', '"orders"')).Shop, tmp_path / "data")
     assert not (tmp_path / "data").exists()
 

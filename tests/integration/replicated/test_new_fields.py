@@ -86,7 +86,9 @@ def test_a_command_can_set_a_new_required_field(start, caplog, stop):
     member, module = start(REQUIRED)
     with member:
         assert member.read(emails) == [None]
-        assert caplog.text.count("lack the field User.email, and it has no default. They are loaded without it") == 1
+        assert (
+            caplog.text.count("lack the field User.email, and it has no default. The objects are loaded without") == 1
+        )
         member.call(module.Users.migrate)
         member.engine.take_snapshot()
     with start(REQUIRED)[0] as member:

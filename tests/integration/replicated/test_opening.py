@@ -75,7 +75,7 @@ class Large(Stock):
         (Stock, "postgresql://app@127.0.0.1/shop", {}, "cannot run your class"),
         (Stock, "tenure://127.0.0.1:7101", {}, "cannot run your class"),
         (Stock, "memory://", {}, "cannot run your class"),
-        (Stock(), "data", {}, "not an object"),
+        (Stock(), "data", {}, "not an instance"),
         (Large, "data", {}, "load the data with commands"),
     ],
 )

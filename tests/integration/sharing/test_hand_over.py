@@ -181,7 +181,7 @@ def test_every_write_counts_once_and_locks_stay_during_a_hand_over(directory, ca
         assert own
         assert not own & mapped_stores()
     assert sorted(counts) == list(range(1, len(counts) + 1))
-    assert "is opened again, since a test says so" in caplog.text
+    assert "is being reopened because a test says so" in caplog.text
 
 
 @pytest.mark.parametrize("end", ["processes", "files"])

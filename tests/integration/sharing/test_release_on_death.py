@@ -186,7 +186,7 @@ def test_an_attached_process_warns_only_if_it_gets_no_pidfd(store, monkeypatch, 
         monkeypatch.delattr(os, "pidfd_open", raising=False)
         monkeypatch.setattr(deaths, "SYS_PIDFD_OPEN", 1 << 20)
     with store.lock("job", release_on_death=True):
-        assert ("refuses pidfd_open" in caplog.text) == ("release_on_death" in caplog.text) == is_refused
+        assert ("does not allow pidfd_open" in caplog.text) == ("release_on_death" in caplog.text) == is_refused
 
 
 def test_a_thousand_locks_are_given_back_after_a_takeover(holder, worker, victim):

@@ -54,7 +54,7 @@ def test_only_a_uuid_in_the_flag_gets_no_suffix(in_file, in_flag, cluster, store
         (table(*range(17)), "2 to 16 groups"),
         (table(0, 1, dynamodb="host-2:7141"), "each group needs a member with a `dynamodb` address"),
         (table(0, 1, redis="host-2:0"), "cannot be 0"),
-        (table(0, 1, redis="0.0.0.0:7121"), "cannot be dialled"),
+        (table(0, 1, redis="0.0.0.0:7121"), "is a wildcard address"),
         (table(0, 1, redis="host-1:7121"), "member 1 has the same address"),
     ],
 )

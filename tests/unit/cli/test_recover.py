@@ -69,7 +69,7 @@ def test_the_directory_knows_whose_it_is(directory, tmp_path):
     done = recover(directory, UNDERSTOOD, "--json", member=None)
     assert done.exit_code == 0, done.output
     assert json.loads(done.stdout)["member"] == 2
-    assert recover(tmp_path, UNDERSTOOD, member=None).stderr == f"tenure: {tmp_path} holds no member\n"
+    assert recover(tmp_path, UNDERSTOOD, member=None).stderr == f"tenure: {tmp_path} does not contain a member's data\n"
 
 
 def test_scripts_say_that_they_understand(directory):

@@ -308,7 +308,7 @@ def test_a_snapshot_that_may_end_with_a_promotion_needs_a_later_command(tmp_path
     entries = [b"", put(b"one", b"1"), None, None]  # a learner came at 3, and votes since 4
     received = old_directory(tmp_path / "received", entries, snapshot=4, received=True, known=[3], voters=(1, 2, 3))
     before = files(received)
-    with pytest.raises(errors.StorageError, match="start the former version once more, write a key"):
+    with pytest.raises(errors.StorageError, match="start the old version of tenure again, write a key"):
         upgrade(received)
     assert files(received) == before
 
@@ -486,7 +486,7 @@ def test_a_damaged_directory_is_refused_by_name_and_left_alone(directory, what):
 
 def test_what_holds_no_member_is_refused(tmp_path):
     for folder in (tmp_path, tmp_path / "absent"):
-        with pytest.raises(errors.StorageError, match="holds no member"):
+        with pytest.raises(errors.StorageError, match="does not contain a member's data"):
             upgrade(folder)
     assert not list(tmp_path.iterdir())
 
@@ -499,7 +499,7 @@ def test_the_command_converts_what_it_can(directory, tmp_path):
     assert (done.exit_code, done.stdout) == (0, f"{directory}: can be converted: member 1, 3 keys, up to entry 7\n")
     done = CliRunner().invoke(app, ["upgrade", str(tmp_path / "absent"), str(directory)])
     assert done.exit_code == 1
-    assert done.stderr == f"tenure: {tmp_path / 'absent'} holds no member\n"
+    assert done.stderr == f"tenure: {tmp_path / 'absent'} does not contain a member's data\n"
     assert done.stdout.endswith(f"up to entry 7; the old files are in {directory / 'before-upgrade'}\n")
     done = CliRunner().invoke(app, ["upgrade", str(directory)])
     assert (done.exit_code, done.stdout) == (0, f"{directory}: nothing to do\n")

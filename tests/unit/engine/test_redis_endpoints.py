@@ -28,5 +28,5 @@ def test_without_either_there_are_no_redis_clients():
 
 
 def test_a_wildcard_address_is_refused_when_a_listen_address_is_given_too():
-    with pytest.raises(InvalidArgument, match="cannot be dialled"):
+    with pytest.raises(InvalidArgument, match="is a wildcard address"):
         redis_endpoints("0.0.0.0:6379", "0.0.0.0:6379", "one.example")

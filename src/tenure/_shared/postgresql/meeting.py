@@ -24,7 +24,10 @@ __all__ = ["SECRETS", "CopyArguments", "RendezvousDirectory"]
 SECRETS = {"password": "postgresql_password", "sslpassword": "key_password"}
 FILES = ("passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert")
 FILE_VARIABLES = {"PGSERVICEFILE", "PGSYSCONFDIR", *(f"PG{name.upper()}" for name in FILES)}
-NO_FUNCTION = "a function cannot be passed to the process that holds the copy: give a URL, or open without shared=True"
+NO_FUNCTION = (
+    "a function cannot be passed to the process that holds the shared copy of the store: pass a URL, or open without "
+    "shared=True"
+)
 
 
 def absolute(path: str) -> str:
@@ -102,5 +105,9 @@ def private_folder() -> Path:
             f"cannot create a directory for the shared store's socket ({error}): {remedy}", errno=error.errno
         ) from error
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid() or status.st_mode & 0o077:
-        raise StorageError(f"{folder} is not a private folder of this user: remove it, or {remedy}", path=str(folder))
+        raise StorageError(
+            f"{folder} must be a directory that is owned by the current user and inaccessible to others: remove it, "
+            f"or {remedy}",
+            path=str(folder),
+        )
     return folder

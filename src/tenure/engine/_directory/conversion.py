@@ -32,7 +32,7 @@ def convert_former(directory: str | os.PathLike[str], cluster_id: bytes, member_
     logger.warning("%s was written by the first version of tenure: it is being converted", directory)
     upgraded = first_store.upgrade(directory, owner=(cluster_id, member_id))
     if upgraded is not None:
-        logger.warning("%s is converted; the old files are in %s", directory, upgraded.kept)
+        logger.warning("%s has been converted; the old files are in %s", directory, upgraded.kept)
 
 
 def is_fresh(directory: Path) -> bool:

@@ -38,7 +38,7 @@ def explain_foreign(error: ForeignCluster, directory: str, cluster: uuid.UUID, m
     if owner_cluster != cluster:
         how = " by its name or by this UUID" if called(owner_cluster) == str(owner_cluster) else ""
         ids = f", and start it as member {owner}" if is_other_member else ""
-        remedy = f"to keep using its data, name that cluster in the settings{how}{ids}"
+        remedy = f"to keep using its data, specify the directory's cluster in the settings{how}{ids}"
         remedy += "; to start a new cluster, use another directory"
         path, found, expected = directory, str(owner_cluster), str(cluster)
     elif is_other_member:

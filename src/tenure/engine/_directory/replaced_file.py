@@ -33,7 +33,9 @@ def read(directory: Path) -> Replaced:
     except FileNotFoundError:
         pass
     except (OSError, ValueError, TypeError, RecursionError) as error:
-        logger.warning("%s cannot be read (%s), so the member must learn its contents from the others", path, error)
+        logger.warning(
+            "%s cannot be read (%s), so the member must get the list of replaced members from its peers", path, error
+        )
     return frozenset()
 
 

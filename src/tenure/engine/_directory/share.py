@@ -31,7 +31,7 @@ def parse_share(numbers: Any) -> Share | None:
         return None
     share = Share(*numbers)
     if not (all(type(number) is int for number in share) and 0 <= share.group < share.groups and share.groups > 1):
-        raise ValueError(f"{numbers!r} is not a group's number and the number of groups")
+        raise ValueError(f"{numbers!r} is not a valid pair of group number and group count")
     return share
 
 

@@ -49,14 +49,14 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
         if other is not None and other.other_group:
             raise OtherGroup(
                 f"the host at {address} has a group of its own under the same name, with its own data: nothing was "
-                "changed. To add it without that data, start it with an empty directory, and with all members in its "
-                "settings or --join; to keep the data, give that group another name in its settings",
+                "changed. To add the host without that data, start it with an empty directory, and with all members "
+                "in its settings or --join; to keep the data, give that group another name in its settings",
                 id=id,
                 address=address,
             )
         if other is not None and other.refused_there == Handshake.CLUSTER:
             raise InvalidArgument(
-                f"address: the host at {address} belongs to another cluster; compare the names in the settings",
+                f"address: the host at {address} belongs to another cluster; compare the cluster names in the settings",
                 field="address",
             )
         if other is not None and other.refused_there == Handshake.TARGET:

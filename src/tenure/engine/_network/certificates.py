@@ -38,12 +38,13 @@ def sentence(path: str, expiry: float, now: float) -> str:
     if expiry <= now:
         return (
             f"the certificate in {path} expired on {date}: clients, and members that authenticate with certificates, "
-            "refuse it; replace the file, which is read again without a restart"
+            "refuse it; replace the file, and it will be reloaded without a restart"
         )
     days = int((expiry - now) // DAY_S)
     left = "in less than a day" if days == 0 else f"in {days} day{'s' if days > 1 else ''}"
     return (
-        f"the certificate in {path} expires {left}, on {date}: replace the file, which is read again without a restart"
+        f"the certificate in {path} expires {left}, on {date}: replace the file, and it will be reloaded without a "
+        "restart"
     )
 
 

@@ -62,7 +62,7 @@ class RedisClients:
         first_map: bytes = b"",
     ) -> None:
         if isinstance(io_threads, bool) or not isinstance(io_threads, int) or not 0 <= io_threads <= MAX_IO_THREADS:
-            raise refuse("io_threads", f"{io_threads!r} is not a number of threads from 0 to {MAX_IO_THREADS}")
+            raise refuse("io_threads", f"must be an integer from 0 to {MAX_IO_THREADS}, not {io_threads!r}")
         if io_threads and address is None and listen is None:
             raise refuse("io_threads", "these threads only serve Redis clients: pass `redis` too")
         self._addresses = (address, listen)

@@ -326,7 +326,9 @@ class ApplyPump:
 
     def _fail(self, code: Code) -> None:
         member = self._member
-        logger.error("member %d stops: its state machine failed", member, extra={"event": "apply", "member": member})
+        logger.error(
+            "member %d is stopping: its state machine failed", member, extra={"event": "apply", "member": member}
+        )
         self._edge.fail(code)
 
 

@@ -143,13 +143,13 @@ class Leadership:
                 member,
                 self._of_group,
                 cause_of_stall(),
-                ", leadership was given up" if code else "",
+                ", so leadership was given up" if code else "",
                 extra={"event": "stalled", "member": member, "term": term, "group": self._group},
             )
         elif kind == EVENT_SLOW_DISK:
             logger.warning(
-                "member %d%s: writes wait for this member's disk, which is slower than the others': leadership is "
-                "being handed over",
+                "member %d%s: writes are being delayed by this member's disk, which is slower than the others': "
+                "leadership is being handed over",
                 member,
                 self._of_group,
                 extra={"event": "slow_disk", "member": member, "term": term, "group": self._group},
@@ -167,7 +167,7 @@ class Leadership:
             self._hang_changed()
         elif kind == EVENT_SILENT_PEER:
             logger.warning(
-                "member %d: nothing has arrived from member %d for six seconds, so both connections are replaced; if "
+                "member %d: nothing has arrived from member %d for six seconds, so this member is reconnecting; if "
                 "that member is running, check the network and any proxy between them",
                 member,
                 leader,  # for this event, the field holds the peer's id
@@ -232,7 +232,7 @@ class Leadership:
         member = self._core.member_id
         logger.log(
             logging.INFO if self._lifecycle.closing.is_set() or self._group else logging.WARNING,
-            "member %d%s no longer leads (term %d)",
+            "member %d%s is no longer the leader (term %d)",
             member,
             self._of_group,
             term,

@@ -42,9 +42,9 @@ class StoreUse(NamedTuple):
     def explained(self, member_id: int) -> str:
         """Format the warning for a full store."""
         of_group = f" in group {self.group}" if self.group else ""
-        limit, remedy = "that its address space can hold", "spread them over more groups"
+        limit, remedy = "that its address space can hold", "spread the keys over more groups"
         if self.is_set:
-            limit, remedy = "of max_memory_bytes", "restart the members with a higher limit"
+            limit, remedy = "allowed by max_memory_bytes", "restart the members with a higher limit"
         return (
             f"the store of member {member_id}{of_group} uses {self.used_bytes:,} of the {self.limit_bytes:,} bytes "
             f"{limit}; at that limit, writes that make it larger are refused: delete keys, or {remedy}"

@@ -128,8 +128,9 @@ class GuardedMachine:
                 return False
             if steps % REMINDER_STEPS == 0:
                 logger.warning(
-                    "member %d has applied no command for %g s, since a function given to Coordinator.read has not "
-                    "returned; let such a function copy what it needs, and do the slow work afterwards",
+                    "member %d has been unable to apply commands for %g s because a function passed to "
+                    "Coordinator.read has not returned; copy the data that you need inside the function, and do the "
+                    "slow work afterwards",
                     self._member,
                     (steps + 1) * SLOW_READER_S,
                     extra={"event": "slow_read", "member": self._member},

@@ -33,7 +33,7 @@ def health_notices(member: int, groups: Sequence[Mapping[str, int]]) -> tuple[No
         Notice(
             "leader_silent",
             (member, leader),
-            f"member {member} has heard from no leader for more than ten seconds, so its calls time out; its last "
+            f"member {member} has not heard from a leader for more than ten seconds, so its calls time out; its last "
             f"leader was member {leader}; check that a majority of the voters are running, and that this member was "
             "not removed",
         )

@@ -56,8 +56,9 @@ def warn_about_groups(groups: int, member_id: int, config: Config, *, serves_red
         )
     if serves_redis:
         logger.warning(
-            "member %d: Redis clients and tenure.connect reach only the first of the %d groups, for every key; they "
-            "miss the keys and locks that a ShardedCoordinator has in the others, so do not use a name in both",
+            "member %d: Redis clients and tenure.connect reach only the first of the %d groups, whatever the key. "
+            "They cannot see the keys and locks that a ShardedCoordinator stores in the other groups, so do not "
+            "access the same key or lock through both interfaces",
             member_id,
             groups,
             extra={"event": "first_group_only", "member": member_id},
@@ -75,9 +76,9 @@ def load_request_languages() -> None:
 def machines_of_other_groups(groups: object, state_machine: object) -> tuple[KeyValueMachine, ...]:
     """Create the state machines of the groups after the first."""
     if isinstance(groups, bool) or not isinstance(groups, int) or not 1 <= groups <= MAX_GROUPS:
-        raise refuse("groups", f"{groups!r} is not a number of groups from 1 to {MAX_GROUPS}")
+        raise refuse("groups", f"must be an integer from 1 to {MAX_GROUPS}, not {groups!r}")
     if groups > 1 and not isinstance(state_machine, KeyValueMachine):
-        raise refuse("groups", "several groups need the native key-value store")
+        raise refuse("groups", "using several groups requires the native key-value store")
     try:
         return with_shared_addresses(KeyValueMachine, groups - 1)
     except MemoryError:

@@ -85,8 +85,9 @@ class MemoryMonitor:
         if resident > limit * CLOSE and not self._has_warned:
             self._has_warned = True
             logger.warning(
-                "member %d: this process uses %d of the %d MiB of memory available to it, and will be killed if it "
-                "needs more; set max_memory_bytes, the same on all members, or give it more memory",
+                "member %d: this process is using %d of the %d MiB of memory available to it, and will be killed if "
+                "it needs more; set max_memory_bytes to the same value on all members, or give the process more "
+                "memory",
                 self._member,
                 resident >> 20,
                 limit >> 20,

@@ -65,7 +65,7 @@ class Rollbacks:
             self._name = machine.name_of(command) or type(machine.owner).__name__
             remedy = machine.remedy_for(command, error)
         else:
-            self._name, remedy = self._machine.name, "To reject a command, raise Refused before the first change"
+            self._name, remedy = self._machine.name, "To reject a command, raise Refused before changing any state"
         self._exception_name = type(error).__name__
         description = f"{self._name} raised {summary_of(error)}"
         self._explanation = f"{description}. {remedy}"
@@ -117,7 +117,8 @@ class Rollbacks:
             return ()
         message = (
             f"member {self._member} has rolled back {len(spans)} commands in {WINDOW_S:g} s, which delays or rejects "
-            f"other calls. Most recently, {self._name} raised {self._exception_name}: stop such calls, or reject them "
-            "before the first change, by raising Refused or an exception that @command(raises=...) declares"
+            f"other calls. Most recently, {self._name} raised {self._exception_name}: stop making such calls, or "
+            "reject them before changing any state, by raising Refused or an exception that @command(raises=...) "
+            "declares"
         )
         return (Notice("rollbacks", (self._member,), message),)

@@ -107,7 +107,7 @@ def is_first(folder: Path) -> bool:
             raise
         return True
     if identity is None:
-        raise StorageError(f"{folder} holds no member", path=str(folder))
+        raise StorageError(f"{folder} does not contain a member's data", path=str(folder))
     return False
 
 
@@ -199,7 +199,7 @@ def newest_snapshot(snapshots: SnapshotFolder, base: Snapshot | None, entries: l
         try:
             return snapshots.verify(0, index, term)[0]
         except CorruptLog as error:
-            logger.warning("%s is skipped: it is damaged at offset %d", error.path, error.offset)
+            logger.warning("skipping %s: it is damaged at offset %d", error.path, error.offset)
             damage = damage or error
     if base is not None and base.index:
         raise damage or StorageError("the snapshot that the log starts from is missing")

@@ -216,9 +216,9 @@ def translate(source: Source) -> Translation:
         return Translation(source, None, entries, 0)
     if store.timestamp and not source.command_index_certain and not any(one.kind == NORMAL for one in source.entries):
         raise StorageError(
-            f"{source.folder}: cannot tell whether entry {source.command_index} changed the group's members, so "
-            "other members might count versions differently: start the former version once more, write a key, and "
-            "then upgrade; nothing was changed",
+            f"{source.folder}: cannot tell whether entry {source.command_index} changed the group's members, so other "
+            "members might count versions differently: start the old version of tenure again, write a key, and then "
+            "upgrade; nothing was changed",
             path=str(source.folder),
         )
     version = source.command_index if store.timestamp else 0
