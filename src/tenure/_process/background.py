@@ -264,7 +264,10 @@ class Background:
         return bool(self._needs) or may_keep_threads()
 
     def _has_threads(self) -> bool:
-        """Whether a background thread still exists. Checks frames, since a thread needs the GIL after unlocking."""
+        """Whether a background thread still exists.
+
+        This inspects stack frames, because an exiting thread still needs the GIL after it has released its lock.
+        """
         if self._starting:
             return True
         return any(stack_of(top)[-1].f_code is Background._drive.__code__ for top in sys._current_frames().values())

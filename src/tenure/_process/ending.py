@@ -90,7 +90,10 @@ class Ending:
         return now_s() < self._paused_until
 
     def postpone_sigterm(self, frame: FrameType) -> bool:
-        """Resend SIGTERM later, unless the last one interrupted the same instruction. Returns True if postponed."""
+        """Postpone a SIGTERM by resending it later, and return whether it was postponed.
+
+        If the previous SIGTERM interrupted the same instruction, the main thread is waiting, so this returns False.
+        """
         position = (frame, frame.f_lasti)
         if position in self._interrupted[-1:] or len(self._interrupted) >= MAX_POSTPONEMENTS:
             return False
@@ -172,7 +175,7 @@ def watch_sigterm() -> None:
     watched = watched_handlers.get()
     if watched and IS_FREE_THREADED and threading.get_ident() != threading.main_thread().ident:
         return  # without the GIL, `getsignal` can crash while the main thread frees the handler
-    # One instruction, so no reference keeps the handler alive.
+    # Take the id within a single bytecode instruction, so that we hold no reference that keeps the handler alive.
     [key] = map(id, map(_signal.getsignal, [signal.SIGTERM]))
     if key not in watched and callable(handler := signal.getsignal(signal.SIGTERM)):
         watched.add(id(handler))
@@ -218,7 +221,7 @@ def end_by_sigterm(number: int, frame: FrameType | None) -> None:
     if is_exiting and not is_from_server and frame is not None and endings.get().postpone_sigterm(frame):
         return
     try:
-        signal.signal(number, lambda *_: None)  # systemd and the server's parent may each send one
+        signal.signal(number, lambda *_: None)  # ignore repeats: systemd and the parent may each send a SIGTERM
         if is_exiting:
             signal.signal(signal.SIGINT, signal.default_int_handler)  # asyncio's handler would only cancel a task
         if is_exiting or is_from_server:  # otherwise the program may have kept running after its server stopped

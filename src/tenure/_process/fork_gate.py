@@ -30,8 +30,8 @@ POLL_S = 0.0005
 sleep = unpatched("time", "sleep")
 thread_id = unpatched("_thread", "get_ident")
 
-# OS thread id -> how long the other side must wait, as a deadline. Each side registers before it checks, so at least
-# one sees the other.
+# The running sections and forks: OS thread id -> the deadline for waiting on that thread. Sections and forks both
+# register before checking for each other, so at least one of the two sees the other.
 sections: dict[int, float] = {}
 forks: dict[int, float] = {}
 

@@ -84,7 +84,7 @@ def is_main_process() -> bool:
         return False
     frames = [] if os.getpid() in main_pids else running_frames()
     if is_called_by(frames, ARBITER) and not is_called_by(frames, f"{ARBITER}.spawn_worker"):
-        main_pids.add(os.getpid())  # remember it, since the stack looks like a worker's while one is spawned
+        main_pids.add(os.getpid())  # cache the result: while spawning a worker, the stack looks like a worker's
     return os.getpid() in main_pids
 
 

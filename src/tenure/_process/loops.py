@@ -32,7 +32,7 @@ def keep_open_in_children(loop: AbstractEventLoop) -> None:
 
 
 def before_fork() -> None:
-    """The child's hook would be too late: Python frees the data of the other threads before it runs."""
+    """Take strong references to the loops. The child cannot, since Python frees other threads' data first."""
     held_loops[get_ident()] = [loop for reference in used_loops.valuerefs() if (loop := reference()) is not None]
 
 
@@ -46,7 +46,7 @@ def after_fork_in_child() -> None:
 
 
 def disable_closing() -> None:
-    """An exiting interpreter finalizes even the loops that this module refers to."""
+    """Make `close` a no-op on inherited loops, since an exiting interpreter finalizes even referenced objects."""
     for loop in inherited_loops:
         vars(loop)["close"] = lambda: None
 

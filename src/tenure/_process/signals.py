@@ -29,7 +29,10 @@ def is_from_signal_handler(error: BaseException) -> bool:
 
 
 def under_lock(lock: threading.RLock, function: Callable[..., T], *arguments: object) -> T:
-    """Call `function` under `lock`. With `with`, Python 3.14 may run a handler between `__enter__` and the block."""
+    """Call `function` while holding `lock`.
+
+    A `with` statement is not safe here: Python 3.14 may run a signal handler between `__enter__` and the block.
+    """
     try:
         lock.acquire()
         return function(*arguments)

@@ -1,7 +1,7 @@
 """The base class for shared stores, which caches their `aio` and `json` objects.
 
-Creating either object costs more than a read, but caching it creates a reference cycle. That would delay closing an
-unreferenced plain store. An unreferenced shared store stays attached anyway.
+Creating either object costs more than a read, but caching it creates a reference cycle. For an unshared store, the
+cycle would delay closing it once it is unreferenced. A shared store stays attached anyway, so the cycle is harmless.
 """
 
 from __future__ import annotations

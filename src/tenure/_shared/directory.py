@@ -28,7 +28,7 @@ from tenure.errors import StorageError
 __all__ = ["NO_GENERATION", "SharedDirectory", "have_all_returned", "new_generation"]
 
 SOCKET = "member.sock"
-NO_GENERATION = 1  # before the first handshake, and with a holder of release 3757888
+NO_GENERATION = 1  # used before the first handshake, and when the holder runs release 3757888
 FILE_LOCK = struct.Struct("hhqqi4x")  # `struct flock`: type, whence, start, length, pid
 
 
@@ -92,7 +92,7 @@ class SharedDirectory:
         connection.setblocking(False)
         try:
             if to_greeter:
-                connection.bind("")  # autobind: the greeter recognises its clients by their having an address
+                connection.bind("")  # autobind, since the greeter only serves clients that have an address
             connection.connect(str(self._socket))
         except OSError as error:
             connection.close()

@@ -276,7 +276,10 @@ class Holder:
         return f"the attached processes have different arguments ({names})"
 
     def _next_plan(self) -> Plan | None:
-        """Return a plan for new arguments, but only once all processes have reattached: one may need the old ones."""
+        """Return a plan to change the member's arguments, or None.
+
+        No plan is made until all processes have reattached, because any of them may still need the old arguments.
+        """
         plan = next_plan(self._running, list(self._guests.values()))
         return plan if plan is not None and have_all_returned(self._holder_lock, self._generation) else None
 
@@ -325,7 +328,7 @@ class Holder:
                 self._hang_up()
 
     def _send_farewell(self) -> None:
-        """Send each process the takeover plan. If it is lost, the next holder starts unchanged and plans again."""
+        """Send each process the takeover plan. If it is lost, the next holder starts with the old arguments."""
         with self._changed:
             plan, first = self._next_plan(), starters(self._candidates(), self._builds)
             for connection, guest in self._guests.items():

@@ -54,7 +54,10 @@ class Records(logging.Handler):
 
 
 def collect_records() -> Records:
-    """Queue all log records for the workers, replacing any handlers from a startup hook, which they have run too."""
+    """Queue all log records for forwarding to the workers.
+
+    Handlers installed by a startup hook are removed, because the workers have run the same hook.
+    """
     records = Records()
     logging.basicConfig(level=logging.INFO, format="%(message)s", handlers=[records], force=True)
     for name, logger in logging.root.manager.loggerDict.items():
@@ -93,11 +96,14 @@ class Keeper(Holder):
         self._idle_until = math.inf
         if connection is self._starter:
             self._awaits_starter = False
-            if guest.build is not None:  # even if the builds differ, this starter would only launch ours again
+            if guest.build is not None:  # accept the starter's build, since a handover would only start ours again
                 self._builds.add(guest.build)
 
     def _forget(self, connection: socket.socket) -> None:
-        """Drop a connection. The last one stays open until cleanup is done, since its `close()` waits on it."""
+        """Drop a connection.
+
+        The last connection stays open until cleanup is done, because that process's `close()` waits for it to close.
+        """
         with contextlib.ExitStack() as afterwards, self._changed:
             if connection is self._starter:
                 self._awaits_starter = False

@@ -45,7 +45,7 @@ def start_keeper(directory: SharedDirectory, holder_lock: Descriptor, plan: Plan
     """
     python = interpreter()
     ours, private_end = private_pair()
-    # The keeper inherits this mask, which protects its startup.
+    # The keeper inherits this mask, so these signals cannot kill it while it starts.
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
     try:
         process = between_forks(spawn, python, directory.path, private_end)

@@ -57,7 +57,7 @@ POLL_S = 0.005  # the poll interval while another process opens or closes the me
 RETRY_S = 0.5  # the delay after failing to open the member
 TURNED_AWAY_S = 0.1
 LAST_STEPS_S = 0.1  # the time for a thread to exit after its function has returned
-YIELD_S = 2.0  # how long to leave a takeover to better suited processes, which may all be suspended
+YIELD_S = 2.0  # how long to let better-suited processes take over; limited, since they may all be suspended
 HANDSHAKE_S = 120.0  # the handshake timeout; long, because a keeper loads the data first
 
 
@@ -169,7 +169,7 @@ class Link:
         return distinct
 
     def _report(self) -> None:
-        """Send changed arguments to the holder, unless it is release 3757888, which treats any message as a close."""
+        """Send changed arguments to the holder. Skipped for release 3757888, which treats any message as a close."""
         with self._reporting:
             attachment, requests = self.attachment, self._distinct_requests()
             if attachment is not None and "generation" in attachment.handshake and requests != self._reported:

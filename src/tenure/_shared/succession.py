@@ -111,7 +111,7 @@ def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
             differing.append(opened_ns)
         elif changing & given.keys() or given.keys() >= running.arguments.keys():
             return None
-    if running.refusal is not None:  # retry failed arguments only for a new generation of processes
+    if running.refusal is not None:  # retry failed arguments only once the stores that requested them have closed
         refused, newest_ns, _ = running.refusal
         if not differences(wanted, refused) and min(differing) <= newest_ns:
             return None
@@ -119,7 +119,11 @@ def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
 
 
 def starters(candidates: Sequence[Guest], builds: set[Build]) -> list[Guest]:
-    """Choose who should start the next keeper: the newest build's processes, or all if any still runs `builds`."""
+    """Choose the processes that may start the next keeper.
+
+    If any candidate's build is unknown or in `builds`, all of them may. Otherwise, only those with the same build as
+    the process that opened a store most recently are chosen.
+    """
     if not candidates or any(guest.build is None or guest.build in builds for guest in candidates):
         return list(candidates)
     newest = max(candidates, key=lambda guest: guest.opened_ns)

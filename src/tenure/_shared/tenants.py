@@ -87,7 +87,7 @@ class Tenant(Protocol):
         """Whether the tenant has failed permanently, so that `failure` will never ask to reopen it."""
 
     def expect_end(self) -> None:
-        """Prepare for a possible stop: keep serving, but make sure that no other machine would have to wait."""
+        """Prepare to be stopped: keep serving, but give up anything that other machines would have to wait for."""
 
     def close_endpoints(self) -> None:
         """Free the tenant's ports for a successor."""

@@ -464,7 +464,7 @@ class Members(Protocol):
         ...
 
     def change_members(self, changes: Sequence[MemberChange], *, timeout: float | None = None) -> Membership:
-        """Apply several changes atomically through a joint configuration, and wait until that has ended.
+        """Apply several changes atomically, and wait until the group has left the joint configuration.
 
         Args:
             changes: the changes to make together.
@@ -501,18 +501,19 @@ class LeaseProvider(Protocol):
     Each commit and each quorum read on the leader extends the lease, from the instant before the call began. For that,
     the engine must guarantee the following:
 
-    - Once a majority has answered a message, no other member can be elected for `lease_duration_ns` after it was
-      sent, by the leader's clock. This must hold despite clock drift and voter restarts.
+    - Once a majority has answered a message, no other member can be elected until the leader's clock has advanced by
+      `lease_duration_ns` since the message was sent. This must hold despite clock drift and voter restarts.
     - On the leader, `propose` and `linearizable_read` succeed only after a majority has answered a message that was
       sent during the call.
     - No member answers a command, or shows its effects, before the leader has applied it, as `applied_index` reports.
     - Each callback of `register_leader_loss_callback` is called whenever leadership ends, before a transfer begins, and
       before the voters change. Create the coordinator before the first transfer.
-    - In `transfer_leadership`, from that callback on, the leader commits nothing while the target can still take over.
+    - Once `transfer_leadership` has run those callbacks, the leader commits nothing while the target can take over.
       A delayed request to take over must have no effect either: after a failed transfer, start a new term.
 
-    After a reported loss, quorum reads start no lease until the member commits a command, or leads in a later term.
-    After several reports, a later term counts only if a read has found the member not leading in between.
+    After a callback reports a loss of leadership, quorum reads do not start a lease until the member commits a command
+    or becomes the leader in a later term. If several losses were reported, a later term counts only if a read in the
+    meantime found that the member was not the leader.
     """
 
     @property

@@ -93,7 +93,7 @@ class Comparison:
         """Record the keys changed by replayed commands or by anything else. Must be called often."""
         for command in commands:
             if command[0].upper() == b"SWAPDB":
-                self._replay.exact = False  # released TTLs moved, and may expire before they are held again
+                self._replay.exact = False  # keys with running TTLs have moved, and may expire unnoticed
             if (names := self._written.of(command)) is None:
                 self._void(f"a {command[0].decode(errors='replace')} command may have changed any key")
             else:
@@ -111,7 +111,7 @@ class Comparison:
         return names or []
 
     def _wait_for_member(self) -> None:
-        """Use a read to wait until the member has applied and reported our writes, which can lag its replies."""
+        """Wait until the target member has applied and reported our writes, which may happen after it replies."""
         self._target.call(b"EXISTS", CHECKPOINT)
 
     def _touch(self, names: Iterable[bytes]) -> None:

@@ -252,7 +252,7 @@ def read_group(decoder: Decoder, layout: int) -> ConsumerGroup:
             decoder.take(8)  # when the consumer last received an entry
         consumers[name] = Consumer(seen_ms, decoder.raw_ids())
     if layout >= 5 and (released := decoder.raw_ids()):
-        # Entries that XNACK released have no owner. XPENDING lists them under the empty name, so they move there.
+        # Entries released by XNACK have no owner. Assign them to a consumer with an empty name, as XPENDING shows them.
         consumers.setdefault(b"", Consumer(0, [])).pending.extend(released)
     return ConsumerGroup(last_id, entries_read, pending, consumers)
 

@@ -34,7 +34,8 @@ def found_empty(
     roster = Roster(cluster_uuid(cluster), tuple(sorted(voters)), base_index=INDEX, share=share)
     driver = Driver(KeyValueMachine(), LEVEL_BYTES)
     driver.jump(after + 1)
-    # Leaders only treat a store at version 0 as new. Record the level, or this store would sit through a trial period.
+    # Record the feature level now. Leaders treat only a store at version 0 as new, so this one would otherwise have to
+    # wait out a trial period.
     driver.begin(KINDS)
     driver.record_level(KINDS)
     driver.apply(driver.take_entry())

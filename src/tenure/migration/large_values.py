@@ -68,7 +68,7 @@ def in_same_slot(key: bytes) -> bytes:
         return key
     if key and b"}" not in key:
         return b"{%b}" % key
-    slot = binascii.crc_hqx(key, 0) % SLOTS  # not usable as a hash tag, so find a number with the same slot
+    slot = binascii.crc_hqx(key, 0) % SLOTS  # the key cannot be a hash tag, so find a number in the same slot
     tag = next(number for number in itertools.count() if binascii.crc_hqx(b"%d" % number, 0) % SLOTS == slot)
     return b"{%d}%b" % (tag, key)
 

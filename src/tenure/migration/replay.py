@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 NOT_WRITES = frozenset({b"REPLCONF", b"PUBLISH", b"SPUBLISH"})
 DELETIONS = frozenset({b"DEL", b"UNLINK"})  # a source also sends these for each key that expires
 MAX_BATCH_BYTES = 16 << 20  # a single command may exceed this
-MAX_COMMAND_BYTES = 60 << 20  # tenure queues 64 MiB in a transaction, and closes the connection soon above that
+MAX_COMMAND_BYTES = 60 << 20  # tenure queues up to 64 MiB per transaction, and disconnects slightly above that
 FRAMING_BYTES = 16  # maximum protocol overhead per argument
 
 

@@ -1,4 +1,4 @@
-"""Undoes replication rewrites that turn a command tenure supports into a form it rejects.
+"""Undoes the rewrites that the source makes for replication, where tenure would reject the rewritten command.
 
 Commands that a client chose are left alone. If tenure lacks one, the operator must find out before switching.
 """

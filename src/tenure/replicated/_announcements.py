@@ -39,7 +39,7 @@ class Announcements:
     """Announces this member from a background thread, and validates calls. Thread-safe.
 
     Attributes:
-        is_ready: whether this member has applied its own announcement, and therefore has all initial values.
+        is_ready: whether this member has applied its own announcement, so that every attribute has its initial value.
     """
 
     def __init__(self, engine: NativeEngine, machine: ReplicatedMachine) -> None:

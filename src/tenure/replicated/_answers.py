@@ -1,7 +1,7 @@
 """Deduplicates requests, so that each takes effect once even if it appears in the log several times.
 
 A caller uses a *slot*, a random number, for one request at a time, and numbers the requests of that slot. The table has
-each slot's last number and answer. A request also carries an index that was applied before its first copy was sent:
+each slot's last number and answer. A request also carries a log index that was applied before it was first sent:
 
     that index < the index of every copy;  horizon = the highest index of a request whose slot was dropped
 

@@ -100,7 +100,7 @@ class Attributes:
         self._report_hidden()
 
     def _report_hidden(self) -> None:
-        """Warn if a stored instance attribute hides a local class attribute. It is state, so it is not discarded."""
+        """Warn if a stored instance attribute hides a local class attribute. The stored value is kept."""
         for name in sorted(self._local_names.intersection(vars(self.owner))):
             self._local_names -= {name}
             logger.warning(

@@ -53,7 +53,10 @@ left_behind: weakref.WeakKeyDictionary[type, dict[str, tuple[object, Sample]]] =
 
 
 class Sample(NamedTuple):
-    """An attribute's value at one moment. `data` is its pickle; without one, `outline` can detect some changes."""
+    """An attribute's value at one moment.
+
+    `data` is the pickled value. If there is no pickle, comparing `outline` still detects some changes.
+    """
 
     value: object
     data: bytes | None
@@ -212,7 +215,7 @@ class ClassAttributes:
         """Return a sample of the attribute if it has changed, otherwise None."""
         initial, now = self._initial.get(key, ABSENT), self._sample(key, between_frames)
         if now.value is not initial.value and self._assigned is not None and key[1] not in self._assigned:
-            self._initial[key] = now  # no command can have assigned it, so the program has set a constant
+            self._initial[key] = now  # no command assigns this name, so treat the new value as a constant
             return None
         return None if (now.data, now.outline) == (initial.data, initial.outline) else now
 
@@ -267,10 +270,10 @@ class ClassAttributes:
         return stored
 
     def restore(self, stored: Stored) -> None:
-        """Set the attributes to a result of `changed`, and the others to their initial values."""
+        """Restore the attributes that `changed` returned, and reset all others to their initial values."""
         for key, _ in self._replicable_changes():
             self._reset(key, self._initial.get(key, ABSENT))
-            self._initial[key] = self._sample(key)  # a copy may pickle differently, as a set does
+            self._initial[key] = self._sample(key)  # resample, since a copy (of a set, say) may pickle differently
         for (class_name, name), values in stored.items():
             if name in self._local[type(self._owner)]:
                 continue

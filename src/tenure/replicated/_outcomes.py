@@ -80,7 +80,7 @@ def is_declared(error: Exception, names: Iterable[ClassName]) -> bool:
 def pickled_each(values: dict[str, Any]) -> dict[str, bytes]:
     fields = {}
     for name, value in values.items():
-        with ignoring_errors:  # an answer must not cause a rollback
+        with ignoring_errors:  # an unpicklable attribute must not cause a rollback
             fields[name] = dumps(value)
     return fields
 

@@ -77,7 +77,7 @@ class Reader:
         return unpickler.load(), unpickler.load() if CLASS_ATTRIBUTES in metadata else None
 
     def lacks_layout(self, cls: object, name: ClassName) -> bool:
-        """Whether an earlier release may have stored objects of this class by name, without their layout."""
+        """Whether an earlier release may have stored this class's fields by name without recording its layout."""
         if self._layouts is None or name in self._layouts or not isinstance(cls, type):
             return False
         return (layout := layout_of(cls)) is not None and layout[0] != AS_LIST

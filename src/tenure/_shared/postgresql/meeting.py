@@ -77,7 +77,7 @@ class CopyArguments(NamedTuple):
             if name.startswith("PG") and name != "PGPASSWORD"
         )
         text = ascii((sorted(given["postgresql"].items()), variables, given["name"], given["read_mostly"]))
-        # Hash these two as well, to avoid attaching to a holder of release 01a181e4, which would ignore them.
+        # Include these two arguments, so that we never attach to a holder of release 01a181e4, which ignores them.
         text += "".join(ascii(given[name]) for name in ("postgresql_password_file", "create") if name in given)
         return hashlib.sha256(text.encode()).hexdigest()[:32]
 

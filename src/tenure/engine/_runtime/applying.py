@@ -212,7 +212,7 @@ class ApplyPump:
         return True
 
     def _replay(self, machine: ObjectMachine, index: int, data: bytes) -> bytes | None:
-        """Replay a command that an incomplete closing snapshot covers. If that fails, load the snapshot after all."""
+        """Replay a command that an incomplete closing snapshot covers. If that fails, fall back to the snapshot."""
         fallback = self._start.fallback
         if fallback is None or index > fallback.closed.last_index:
             return machine.apply_one(index, data)

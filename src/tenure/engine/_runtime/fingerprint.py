@@ -157,7 +157,7 @@ class Reach:
         for name, value in dict(vars(cls)).items():
             reads_constants = is_own and not is_special(name)
             bind = functools.partial(self._bind, cls.__qualname__, name, value, reads_constants=reads_constants)
-            # The exact name varies between Python versions.
+            # The name of the annotations attribute varies between Python versions.
             if name in local or (local and name.startswith("__annotat")):
                 self._local_steps.append(bind)
             elif name != "__hash__":  # attrs compiles a number into it that differs between processes

@@ -37,7 +37,7 @@ started: weakref.WeakValueDictionary[int, object] = weakref.WeakValueDictionary(
 
 
 class Fallback(NamedTuple):
-    """A closing snapshot that was skipped in favour of a replay. It is loaded after all if `replay` raises."""
+    """A closing snapshot that was skipped in favour of replaying the log. It is loaded only if `replay` raises."""
 
     closed: ClosingSnapshot
     replay: ApplyOne

@@ -26,7 +26,7 @@ class StateChanges:
 
     def __init__(self) -> None:
         self._threads = Notifier()
-        # Only its own loop touches each set.
+        # Each set is accessed only from its own event loop.
         self._tasks: dict[asyncio.AbstractEventLoop, set[asyncio.Future[None]]] = {}
         self._is_used = False
 

@@ -214,7 +214,11 @@ def translate(source: Source) -> Translation:
             raise StorageError(f"{source.folder}: {error}", path=str(source.folder)) from None
     elif not has_commands(source.entries):
         return Translation(source, None, entries, 0)
-    if store.timestamp and not source.command_index_certain and not any(one.kind == NORMAL for one in source.entries):
+    if (
+        store.timestamp
+        and not source.command_index_certain
+        and not any(entry.kind == NORMAL for entry in source.entries)
+    ):
         raise StorageError(
             f"{source.folder}: cannot tell whether entry {source.command_index} changed the group's members, so other "
             "members might count versions differently: start the old version of tenure again, write a key, and then "
