@@ -48,7 +48,7 @@ def test_a_full_store_is_reported_until_it_has_space_again(tmp_path, caplog, by_
         status = ask_status(admin)
         (notice,) = status["notices"]
         assert notice["code"] == "store_full"
-        assert "1,000,000 bytes of max_memory_bytes" in notice["message"]
+        assert "1,000,000 bytes allowed by max_memory_bytes" in notice["message"]
         assert "max_memory_bytes" in " ".join(exchange(admin, "GET", "/page/group", timeout=HANG_S)[1]["problems"])
         metrics = dict(line.rsplit(" ", 1) for line in metrics_text(status).splitlines())
         assert float(metrics["tenure_store_limit_bytes"]) == LIMIT

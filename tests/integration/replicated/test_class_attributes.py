@@ -109,7 +109,10 @@ def test_a_constant_that_the_program_sets_is_no_state(load, tmp_path):
 
 @pytest.mark.parametrize(
     ("method", "message"),
-    [("issue", "Ticket.issued has changed, but only Bank"), ("tally", "Bank.tallies has changed, but pickle cannot")],
+    [
+        ("issue", "Ticket.issued has changed, but only Bank"),
+        ("tally", "Bank.tallies has changed, but it cannot be pickled"),
+    ],
 )
 def test_a_change_that_snapshots_lack_is_reported_and_a_close_does_not_lose_it(load, tmp_path, caplog, method, message):
     for runs in (1, 2):
@@ -182,7 +185,7 @@ def test_a_stored_sentinel_is_reported_and_a_close_does_not_copy_it(load, tmp_pa
         cls = load(definition, use).Bank
         with Replicated(cls, tmp_path, config=STABLE) as member:
             assert member.call(cls.issue)
-        assert caplog.text.count("is not FREE") == runs
+        assert caplog.text.count("no longer be identical to FREE") == runs
 
 
 def advice(caplog, what):
@@ -202,7 +205,7 @@ def test_an_attribute_that_becomes_state_is_named_once_at_each_start(load, tmp_p
                     member.call(cls.pay, "nobody")
         assert bool(advice(caplog, "Bank.balances")) is (occasion != "close")
     (message,) = advice(caplog, "Bank.balances")
-    assert 'deployments no longer change it. If no command changes it, make it local: @local("balances")' in message
+    assert 'new code no longer changes it. If no command changes it, make it local: @local("balances")' in message
     assert message.endswith("If commands do change it, no action is needed")
     assert "__init__" not in message
     with Replicated(load().Bank, tmp_path, config=STABLE):

@@ -95,7 +95,7 @@ def test_an_older_version_keeps_an_unknown_field_where_it_can(define, caplog):
     define("plain", "name")
     assert vars(loads(data)) == {"size": 1, "name": "hat"}
     assert define("both", "name")(name="hat") == loads(data)
-    assert "Item has no field size here" in caplog.text
+    assert "Item has no field size in the current code" in caplog.text
     define("both", "name", ("length", 0))
     with pytest.raises(pickle.UnpicklingError, match=r"Item\.length, and it may be size under another name"):
         loads(data)
@@ -245,7 +245,7 @@ def test_no_default_hides_a_renamed_field_of_attrs_without_a_layout(written, cap
 def test_a_removed_field_of_attrs_without_a_layout_is_named(written, caplog):
     data = pickle.dumps(written("@attrs.define\nclass Item:", "name: str", "cents: int")("hat", 30))
     assert written("@attrs.define\nclass Item:", "name: str")("hat") == loads(data)
-    assert "has no field cents here" in caplog.text
+    assert "has no field cents in the current code" in caplog.text
 
 
 @pytest.mark.parametrize("declared", ["cents", ("cents", 0)], ids=["required", "with a default"])
