@@ -15,15 +15,21 @@ from tenure.engine import State
 
 
 class CountingCore:
-    """Wraps the core of an engine, and counts the submissions that event loops post."""
+    """Wraps the core of an engine, and counts the submissions that event loops post.
+
+    It never wakes the host, so a submission usually stays in the queue until the next tick.
+    """
 
     def __init__(self, engine):
         self.core, self.posts = engine._calls._core, 0
         engine._calls._core = self
 
-    def post(self, *arguments):
+    def post(self, kind, data, argument, inbox, tag, wakes):
         self.posts += 1
-        return self.core.post(*arguments)
+        return self.core.post(kind, data, argument, inbox, tag, wakes=False)
+
+    def wake(self):
+        pass
 
     def __getattr__(self, name):
         return getattr(self.core, name)
@@ -35,10 +41,18 @@ def network():
         yield network
 
 
+def settle(cluster):
+    """Wait until all members replicate normally, and have finished the reads that they make when they start."""
+    cluster.leading_engine().propose(b"a=1")
+    cluster.converge()
+    wait_until(lambda: all(engine._core.gauges()["has_caught_up"] for engine in cluster.engines.values()))
+
+
 def cut_off_leader(clusters, network, **settings):
     """A leader whose reads wait until the network heals."""
-    leader = clusters(3, config=replace(NO_ELECTIONS, **settings), network=network).leading_engine()
-    leader.propose(b"a=1")
+    cluster = clusters(3, config=replace(NO_ELECTIONS, **settings), network=network)
+    settle(cluster)
+    leader = cluster.leading_engine()
     CountingCore(leader)
     network.cut(*network.links_of(leader.member_id))
     return leader
@@ -66,6 +80,7 @@ async def start_shared_reads(engine, *timeouts):
 
 @pytest.mark.parametrize("is_leader", [True, False], ids=["leader", "follower"])
 def test_a_read_does_not_join_one_that_the_host_has_taken(three, is_leader):
+    settle(three)
     leader = three.leading_engine()
     engine = leader if is_leader else three.following_engines()[0]
 
@@ -99,17 +114,20 @@ def test_cancelling_a_read_leaves_the_others_their_submission(clusters, network,
     asyncio.run(main())
 
 
-def test_each_read_keeps_its_timeout(clusters, network):
+@pytest.mark.parametrize("timeouts", [(None, 1e-9, 0.05), (1e-9, None, 0.05)], ids=["patient first", "hasty first"])
+def test_each_read_keeps_its_timeout(clusters, network, timeouts):
     leader = cut_off_leader(clusters, network)
 
     async def main():
-        first, patient, last = await start_shared_reads(leader, 0.1, None, 0.05)
-        await asyncio.wait([first, last])
-        assert type(first.exception()) is type(last.exception()) is errors.Timeout
-        assert first.exception() is not last.exception()
+        reads = await start_shared_reads(leader, *timeouts)
+        posts = leader._calls._core.posts
+        patient = reads.pop(timeouts.index(None))
+        failures = await asyncio.gather(*reads, return_exceptions=True)
+        assert [type(failure) for failure in set(failures)] == [errors.Timeout] * 2
         assert not patient.done()
         network.heal()
         assert await patient == leader.status().applied_index
+        assert leader._calls._core.posts == posts, "no read had to be retried"
 
     asyncio.run(main())
 
