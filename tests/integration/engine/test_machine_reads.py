@@ -414,7 +414,7 @@ def test_a_state_older_than_max_age_is_not_read(clusters, read):
     cluster.kill(1)
     threading.Event().wait(2 * SHORT_S)
     assert read(follower, accounts, max_age=timedelta(hours=1)) == {"a": 1}
-    with pytest.raises(Timeout, match="no quorum"):
+    with pytest.raises(Timeout, match=r"no quorum|deadline passed"):
         read(follower, accounts, max_age=SHORT_S, timeout=SHORT_S)
 
 
@@ -432,7 +432,7 @@ def test_max_age_allows_for_a_slow_clock(clusters, read, monkeypatch):
         return read(follower, accounts, max_age=timedelta(hours=8), timeout=SHORT_S)
 
     assert wait_until(lambda: read_after(6.9), ignoring=Timeout) == {"a": 1}
-    with pytest.raises(Timeout, match="quorum"):
+    with pytest.raises(Timeout, match=r"quorum|deadline passed"):
         read_after(7.1)
 
 

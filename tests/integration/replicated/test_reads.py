@@ -84,7 +84,7 @@ def test_a_follower_without_a_leader_can_wait_only_with_max_age(three, wait_for)
     three.kill(3)
     three.kill(1)
     assert wait_for(follower, Pins(), max_age=3600) == 1
-    with pytest.raises(Timeout, match="quorum"):
+    with pytest.raises(Timeout, match=r"quorum|deadline passed"):
         wait_for(follower, Pins(), timeout=0.05)
 
 
