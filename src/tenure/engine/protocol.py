@@ -279,7 +279,7 @@ class Engine(Protocol):
             timeout: seconds to wait, or None for the engine's default.
 
         Raises:
-            NotLeader: this member is not the leader. The error names the leader, if known.
+            NotLeader: this member was not the leader. The error names the leader, if known.
             Timeout: no quorum answered in time.
         """
         ...
@@ -464,7 +464,7 @@ class Members(Protocol):
         ...
 
     def change_members(self, changes: Sequence[MemberChange], *, timeout: float | None = None) -> Membership:
-        """Apply several changes atomically, and wait until the group has left the joint configuration.
+        """Apply several changes together through a joint configuration, and wait until the group has left it.
 
         Args:
             changes: the changes to make together.
@@ -508,8 +508,8 @@ class LeaseProvider(Protocol):
     - No member answers a command, or shows its effects, before the leader has applied it, as `applied_index` reports.
     - Each callback of `register_leader_loss_callback` is called whenever leadership ends, before a transfer begins, and
       before the voters change. Create the coordinator before the first transfer.
-    - Once `transfer_leadership` has run those callbacks, the leader commits nothing while the target can take over.
-      A delayed request to take over must have no effect either: after a failed transfer, start a new term.
+    - From the moment `transfer_leadership` calls those callbacks, the leader commits nothing while the target can take
+      over. A delayed request to take over must have no effect either: after a failed transfer, start a new term.
 
     After a callback reports a loss of leadership, quorum reads do not start a lease until the member commits a command
     or becomes the leader in a later term. If several losses were reported, a later term counts only if a read in the

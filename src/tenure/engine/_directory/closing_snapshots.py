@@ -1,7 +1,7 @@
 """The files `closed-INDEX-TERM-FINGERPRINT`: the state of a replicated object when its member was closed.
 
-They are written in addition to the log and the regular snapshots, so losing one is harmless. Releases up to 3dd9f532
-ignore them. Only the process that has locked the directory may use them.
+They are written in addition to the log and the regular snapshots, so the calls can be replayed if one is lost or
+unreadable. Releases up to 3dd9f532 ignore them. Only the process that has locked the directory may use them.
 """
 
 from __future__ import annotations

@@ -284,7 +284,7 @@ def salvage(folder: Path, cluster_id: uuid.UUID, snapshots: dict[int, list[Snaps
 
 
 def describe_loss(start: int, last: int, known: int, *, may_go_on: bool) -> str:
-    """Describe what was kept (indexes `start` to `last`) and what was lost. `known` is the log's last known index."""
+    """Describe the loss. The snapshot at `start` and the log up to `last` are kept; the log had reached `known`."""
     kept = [f"the snapshot at index {start:,}"] if start else []
     kept += [f"the log up to index {last:,}"] if last > start else []
     text = f"Intact: {' and '.join(kept) or 'nothing'}. "

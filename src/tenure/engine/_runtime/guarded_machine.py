@@ -101,7 +101,7 @@ class GuardedMachine:
         return not self._is_locked
 
     def lock_for_commands(self, index: int) -> bool:
-        """Lock out readers before applying the commands after `index`. Returns False if the engine stops first."""
+        """Lock out readers. The state must be consistent at `index`. Returns False if the engine stops first."""
         if index >= self._newest_index:
             self._newest_index = index
             if self.waiting and now_s() >= self._next_pause_s:
@@ -113,7 +113,7 @@ class GuardedMachine:
         self._newest_index = max(self._newest_index, index)
 
     def lock_for_restore(self) -> bool:
-        """Lock out readers without offering them a turn. Returns False if the engine stops first."""
+        """Lock readers out of a state that may be inconsistent. Returns False if the engine stops first."""
         was_locked, self._is_locked = self._is_locked, True
         if not (self.lock.lock() or self._drain()):
             return False
