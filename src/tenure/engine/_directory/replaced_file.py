@@ -34,7 +34,7 @@ def read(directory: Path) -> Replaced:
         pass
     except (OSError, ValueError, TypeError, RecursionError) as error:
         logger.warning(
-            "%s cannot be read (%s), so the member must get the list of replaced members from its peers", path, error
+            "%s cannot be read (%s), so the member must get the list of replaced clusters from its peers", path, error
         )
     return frozenset()
 
