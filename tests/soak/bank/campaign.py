@@ -189,7 +189,11 @@ class Campaign(contextlib.AbstractContextManager):
         for id in IDS:
             if "has failed" in (log := (self.folder / f"log-{id}").read_text()):
                 yield f"member {id} has failed"
-            yield from (line for line in log.splitlines() if "has another answer" in line)
+            yield from (
+                line
+                for line in log.splitlines()
+                if "has another answer" in line or "returned a different result" in line
+            )
 
     def summary(self) -> str:
         counts = {kind: len(found) for kind, found in self.events.items()}

@@ -78,7 +78,12 @@ class Campaign(contextlib.AbstractContextManager):
     def alarms(self) -> list[str]:
         """What the members have logged about answers that differ."""
         logs = [(self.folder / f"log-{id}").read_text() for id in self.addresses]
-        return [line for log in logs for line in log.splitlines() if "has another answer" in line]
+        return [
+            line
+            for log in logs
+            for line in log.splitlines()
+            if "has another answer" in line or "returned a different result" in line
+        ]
 
     # ------------------------------------------------------------------------------------------------------- faults
 
