@@ -55,7 +55,7 @@ BACK_OFF_S = 0.2  # delay after the server rejects an append
 DUTY_BACK_OFF_S = 2.0  # delay after a rejected maintenance row; exceeds the retry delay, so that reads can run
 ABSENCE_S = 30.0  # after this long without a reply, the primary may have changed and changed back (rule 28)
 NO_EPOCH = (
-    "the server is read-only and lacks rows that this instance has already seen: point the address at the primary, "
+    "the server rejects writes and lacks rows that this instance has already seen: point the address at the primary, "
     "make the server writable, or restart this process"
 )
 LEASE_WAIT = (

@@ -62,7 +62,10 @@ def start_like_the_host(name: str, body: Callable[[], object]) -> None:
 
 
 def application_hub() -> Any:
-    """Return the application's hub. If none was recorded, search the heap: gevent only exposes the caller's own."""
+    """Return the application's hub, searching the heap if necessary, since gevent only exposes the caller's own.
+
+    A worker that was patched after the fork may never have called tenure, in which case no hub was recorded.
+    """
     if (hub := hubs.get(None)) is None or hub.loop is None:
         kind = sys.modules["gevent.hub"].Hub
         candidates = (

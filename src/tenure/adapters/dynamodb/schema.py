@@ -358,7 +358,7 @@ def drop_table(writer: Writer, table: Table) -> None:
 
 
 def drop_number(writer: Writer, number: int) -> None:
-    """Schedule the data of the table or index with this number for deletion."""
+    """Schedule the data of the table, index or stream with this number for deletion."""
     writer.put(DROPPED + number.to_bytes(NUMBER_BYTES, "big"), b"")
 
 
