@@ -99,7 +99,7 @@ cdef class Commands:
             raise ValueError("no commands, or fewer keys than commands")
         self.blobs = <Blob**>calloc(count, sizeof(Blob*))
         if self.blobs == NULL:
-            raise MemoryError("no memory for commands")
+            raise MemoryError("cannot allocate memory for commands")
         self.count = count
         arguments[0].bytes, arguments[0].size = b"SET", 3
         arguments[1].bytes, arguments[1].size = key, 16
@@ -111,7 +111,7 @@ cdef class Commands:
                 self.blobs[i] = request_new(2, 0, arguments, 3)
                 enough = enough and self.blobs[i] != NULL
         if not enough:
-            raise MemoryError("no memory for commands")
+            raise MemoryError("cannot allocate memory for commands")
 
     def __dealloc__(self):
         cdef size_t i
@@ -155,7 +155,7 @@ cdef class Commands:
             answer.release()
             leader.release(leader.self)
         if failed:
-            raise MemoryError("no memory to evaluate commands")
+            raise MemoryError("cannot allocate memory to evaluate commands")
         return 0
 
 
@@ -339,7 +339,7 @@ def together(
         raise ValueError("between 1 and 4096 callers, and commands for writes")
     t = <Together*>calloc(1, sizeof(Together))
     if t == NULL:
-        raise MemoryError("no memory for callers")
+        raise MemoryError("cannot allocate memory for callers")
     kept = PyBytes_FromStringAndSize(NULL, limit * sizeof(int64_t))
     t.epoll_fd = epoll_create1(EPOLL_CLOEXEC)
     t.inbox = inbox_new()
@@ -348,7 +348,7 @@ def together(
             t.inbox == NULL or t.epoll_fd < 0 or not queue_open(&t.inbox.queue, 2 * MAX_CALLERS)
             or loop_wakeup_open(&t.inbox.wakeup) != 0 or not watch_inbox(t)
         ):
-            raise MemoryError("no memory for an inbox")
+            raise MemoryError("cannot allocate memory for an inbox")
         t.host, t.kind, t.groups = core.host, kind, groups
         if commands is not None:
             t.blobs, t.blobs_count = commands.blobs, commands.count
@@ -420,7 +420,7 @@ def ordered_map_ns(size_t count, *, uint32_t value_bytes, uint64_t key_space, ui
             name_key(keys + 16 * i, next_distinct(&seed, key_space))
         spent_ns = fill_ordered_map_ns(keys, count, 16, value_bytes)
     if spent_ns < 0:
-        raise MemoryError("no memory for the map")
+        raise MemoryError("cannot allocate memory for the map")
     return spent_ns
 
 

@@ -321,19 +321,19 @@ cdef class SkeletonHost:
         self.skeleton = <Skeleton*>calloc(1, sizeof(Skeleton))
         cdef Skeleton* s = self.skeleton
         if s == NULL:
-            raise MemoryError("no memory for a skeleton")
+            raise MemoryError("cannot allocate memory for a skeleton")
         s.threads = skeleton_threads_new()
         s.epoll_fd = epoll_create1(EPOLL_CLOEXEC)
         s.record = <char*>calloc(1, write_bytes)
         if s.threads == NULL or s.epoll_fd < 0 or s.record == NULL:
-            raise MemoryError("no memory for a skeleton")
+            raise MemoryError("cannot allocate memory for a skeleton")
         if (
             loop_wakeup_open(&s.threads.wakeup) != 0
             or not queue_open(&s.threads.submissions, 65536)
             or not queue_open(&s.threads.todo, QUEUED)
             or not queue_open(&s.threads.done, 4 * QUEUED)
         ):
-            raise MemoryError("no memory for the skeleton's queues")
+            raise MemoryError("cannot allocate memory for the skeleton's queues")
         memset(s.record, 0x5A, write_bytes)
         s.log_fd, s.log_size, s.read_bytes, s.write_bytes = log_fd, log_bytes, read_bytes, write_bytes
         event.events = EPOLLIN | EPOLLET
@@ -346,7 +346,7 @@ cdef class SkeletonHost:
             s.peers[i].output = <char*>calloc(1, BUFFER_BYTES)
             s.peers_count = i + 1
             if s.peers[i].input == NULL or s.peers[i].output == NULL:
-                raise MemoryError("no memory for the skeleton's buffers")
+                raise MemoryError("cannot allocate memory for the skeleton's buffers")
             event.data.u64 = i + 1
             if epoll_ctl(s.epoll_fd, EPOLL_CTL_ADD, s.peers[i].incoming, &event) != 0:
                 raise OSError(errno, "a peer's descriptor cannot be watched")
@@ -403,7 +403,7 @@ cdef class SkeletonHost:
         into = <int64_t*> <char*> kept
         call = skeleton_call_new()
         if call == NULL:
-            raise MemoryError("no memory for a call")
+            raise MemoryError("cannot allocate memory for a call")
         with nogil:
             for i in range(count):
                 begin_ns = clock_monotonic_ns()
@@ -430,7 +430,7 @@ cdef class SkeletonHost:
             raise ValueError("the skeleton does not run")
         call = skeleton_call_new()
         if call == NULL:
-            raise MemoryError("no memory for a call")
+            raise MemoryError("cannot allocate memory for a call")
         with nogil:
             code = call_once(s, call, kind)
         if code != 0:

@@ -35,8 +35,8 @@ class Agreement:
         message = (
             f"member {self.member_id}: {call} has another answer here: the result is not the one that its caller "
             "received, so this member's state may differ. Either the code or a constant has changed since the call "
-            'was made, or a command depends on something outside the state, such as a global or a clock. See "When '
-            'answers differ" in docs/engine.md before you close this member'
+            "was made, or a command depends on something outside the state, such as a global or a clock. "
+            'See "When answers differ" in docs/engine.md before you close this member'
         )
         self.notices = (Notice("answers_differ", (self.member_id,), message),)
         logger.error("%s", message, extra={"event": "answers_differ", "member": self.member_id, "index": index})
