@@ -45,7 +45,10 @@ class CacheLock:
         thread_local: bool,
         guard: Callable[[Callable[[], Any]], Any] | None,
     ) -> None:
-        """`guard` wraps calls to fail fast in an outage. If it is given, waits are split up to detect outages."""
+        """`guard` wraps each call so that it fails fast during an outage.
+
+        With a guard, a long wait is split into short ones, so that an outage is noticed while waiting.
+        """
         self._data, self._name, self._timeout_s = data, name, timeout_s
         self._guarded = guard or (lambda call: call())
         self._max_wait_s = math.inf if guard is None else STEP_S
@@ -85,7 +88,7 @@ class CacheLock:
                 acquisition = Acquisition(Terms(backend, self._name, self._timeout_s), Block(Entry(), reenters=False))
                 try:
                     acquisition.take(now_s() + wait_s)
-                except BaseException:  # otherwise a late grant would block others for the whole `timeout`
+                except BaseException:  # if the lock were granted late, it would block others until it expired
                     renewals().add(acquisition)
                     renewals().abandon(acquisition)
                     raise
@@ -109,7 +112,7 @@ class CacheLock:
 
         Args:
             additional_time: seconds to add to the remaining TTL.
-            replace_ttl: whether those seconds replace the remaining TTL instead.
+            replace_ttl: if true, set the TTL to `additional_time` instead of adding to it.
 
         Raises:
             InvalidArgument: this object does not hold the lock.
@@ -158,6 +161,9 @@ class CacheLock:
         return None if owner is None else int(owner.token)
 
     def _send(self, request: bytes) -> None:
-        """Send a release or renewal, even in a known outage, since others would have to wait out the TTL."""
+        """Send a release or renewal request.
+
+        This bypasses the outage guard, since skipping a release would block other clients until the lock expired.
+        """
         if not locks.decode(self._data.backend.send(request, self._data.timeout_s)):
             raise InvalidArgument(NOT_HELD)

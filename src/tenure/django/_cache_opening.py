@@ -1,4 +1,4 @@
-"""Opens the store for a cache with "fail_open". After a failure, it retries only in the background. Thread-safe."""
+"""Opens a cache's store. With "fail_open", an unreachable store is retried in the background. Thread-safe."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def keep_opening(location: Any) -> None:
             try:
                 await background().hosted("tenure-open", lambda: store_of(location))
             except TenureError as error:
-                if not is_outage(error):  # the next call raises it
+                if not is_outage(error):  # let the next cache operation raise this error
                     return
     finally:
         del unreachable.get()[location]

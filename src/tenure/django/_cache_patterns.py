@@ -18,7 +18,7 @@ def escape(text: str) -> str:
 
 
 def escape_unclosed(pattern: bytes) -> bytes:
-    """Escape each "[" with no "]" after it. Otherwise `PART` would rescan the rest of the pattern for each."""
+    """Escape every unclosed "[", so that `PART` does not repeatedly scan the rest of the pattern for a "]"."""
     end = closed.end() if (closed := UP_TO_LAST_BRACKET.match(pattern)) else 0
     return pattern[:end] + OPENING_BRACKET.sub(lambda found: found[1] or b"\\[", pattern[end:])
 

@@ -1,4 +1,7 @@
-"""Django system checks. They open no store or port, so they can run alongside the service or during an image build."""
+"""Django system checks.
+
+The checks never open a store or bind a port, so they are safe to run next to a live server or during an image build.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +59,10 @@ def member(value: Value | None, given: Mapping[str, Any]) -> tuple[str, MemberAr
 
 
 def warnings_of(found: tuple[str, MemberArguments] | None, subject: str) -> list[Any]:
-    """Return machine-specific problems as warnings. Errors would stop `migrate` in a container without the files."""
+    """Return warnings about problems that are specific to this machine.
+
+    Reporting them as errors would block `migrate` in a container that lacks the member's files.
+    """
     if found is None:
         return []
     from tenure._configuration.validation import check_machine
@@ -98,7 +104,7 @@ def check_store(**_: object) -> list[Any]:
 
 
 def check_location(alias: str, location: Value) -> list[Any]:
-    """Check a cache's separate store. Environment variables apply to the project's store, and are checked there."""
+    """Check the store named by a cache's `LOCATION`. Warnings about environment variables are left to `check_store`."""
     try:
         with doubts.collected():
             return warnings_of(member(location, {"shared": True}), f"The store of the cache {alias!r}")

@@ -29,7 +29,7 @@ def hidden(value: Any) -> Any:
 
 
 def hide_passwords() -> None:
-    """Replace the URLs in the settings by equal ones that do not show their passwords."""
+    """Wrap the URLs in the settings in `Url`, so that error reports do not show their passwords."""
     if isinstance(value := hidden(getattr(settings, URL_VARIABLE, None)), Url):
         settings.TENURE_URL = value
     for params in settings.CACHES.values():
@@ -39,6 +39,9 @@ def hide_passwords() -> None:
 
 
 def hide_in_request(environ: dict[str, Any] | None = None, **_: object) -> None:
-    """Hide the password in `request.META`, which error reports show and `runserver` fills from the environment."""
+    """Hide the password in `request.META`.
+
+    `runserver` copies the environment into `META`, which appears in error reports.
+    """
     if environ is not None and URL_VARIABLE in environ:
         environ[URL_VARIABLE] = hidden(environ[URL_VARIABLE])

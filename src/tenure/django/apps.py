@@ -61,7 +61,8 @@ class TenureConfig(AppConfig):
         checks.register(_checks.check_caches, "tenure")
         checks.register(_checks.check_deployment, "tenure", deploy=True)
         if self._role is Role.SERVER:
-            store_of(None)  # the other machines need this member, whether or not a request comes
+            # Start the member without waiting for a request, since the rest of the group relies on it.
+            store_of(None)
         if self._role in (Role.SERVER, Role.TESTS):
             autodiscover_modules(SCHEDULES)
         else:

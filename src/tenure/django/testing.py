@@ -1,4 +1,4 @@
-"""`Runner`: Django's test runner, with a fresh sandbox for each test. Set `TEST_RUNNER` to its path."""
+"""`Runner`: a Django test runner that gives each test a fresh sandbox."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ __all__ = ["Runner"]
 
 
 class Fresh(unittest.TestResult):
-    """Resets the sandbox around each test. Result hooks run before `setUp`, for every kind of test class."""
+    """Resets the sandbox around each test.
+
+    This uses the hooks of `TestResult` because they run before `setUp` and work with any test class.
+    """
 
     def startTest(self, test: unittest.TestCase) -> None:  # noqa: N802
         begin_test()
@@ -37,9 +40,9 @@ class ParallelSuite(ParallelTestSuite):
 
 
 class Runner(DiscoverRunner):
-    """Django's test runner, with a fresh sandbox for each test. Set `TEST_RUNNER` to its path.
+    """A Django test runner that gives each test a fresh sandbox.
 
-    With `--parallel`, each worker gets its own sandbox.
+    To use it, set `TEST_RUNNER` to "tenure.django.testing.Runner". With `--parallel`, each worker gets its own sandbox.
     """
 
     parallel_test_suite = ParallelSuite

@@ -72,7 +72,7 @@ def captured_by(function: Any, seen: set[object]) -> Iterator[object]:
             values.append(cell.cell_contents)
     if "<locals>" in function.__code__.co_qualname:
         defaults = (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values())
-        # The other defaults are already part of the cache key.
+        # Skip the outermost function's defaults that have a digest, since the cache key already covers them.
         values += (default for default in defaults if not is_outermost or not content_of(default))
     for value in values:
         inner = value

@@ -1,7 +1,7 @@
 """Builds the store keys of a cached function, from its name and the values of its arguments. Thread-safe.
 
 Each argument is converted to its *form*: a canonical string that is the same in every process. The key contains a hash
-of these forms. Forms must never change, because stored entries and other releases rely on getting the same keys.
+of these forms. Forms must never change, because every version of tenure must derive the same key for the same call.
 """
 
 from __future__ import annotations
@@ -94,8 +94,9 @@ def hides_state(instance: Any) -> bool:
 def form_of(value: object, mode: Mode = "given") -> str:
     """Return the canonical form of a value. Raises `TypeError` with the type's name if there is no stable form.
 
-    In "plain" mode, members of `str` and `int` enums get the same form as their plain values. "unique" mode is like
-    "given", except that it raises `Ambiguous` if a different value could have the same form.
+    The default mode, "given", encodes the value as it was passed. "plain" mode encodes members of `str` and `int` enums
+    as their underlying values. "unique" mode produces the default form, but raises `Ambiguous` if a different value
+    could have the same form.
     """
     if isinstance(value, Enum) and not (mode == "plain" and isinstance(value, str | int)):
         return f"{name_of(type(value))}.{value.name or form_of(value.value)}"
@@ -144,12 +145,12 @@ def key_of(prefix: bytes, forms: Iterable[str]) -> bytes:
 
 
 class Keys:
-    """Builds one function's cache keys. Keys include `serializer`, so no process reads an unexpected format.
+    """Builds one function's cache keys. Keys include the serializer's name, so formats are never mixed.
 
     Attributes:
-        prefixes: the function's key prefix, followed by any alternatives. A function defined in a script gets a
-            different prefix if the script is started another way or runs on release 39ca597c. The alternatives are only
-            used for invalidation.
+        prefixes: the function's key prefix, followed by alternative prefixes that are used only for invalidation.
+            Alternatives exist because the prefix of a function defined in a script depends on how the script was
+            started, and was different in the older version 39ca597c.
     """
 
     def __init__(self, function: Callable[..., object], name: str | None, serializer: str) -> None:
@@ -185,8 +186,8 @@ class Keys:
             if len(arguments) < len(self._signature.parameters):
                 self._check_omissions(arguments)
             return key_of(self.prefixes[0], [self._form(name, value, "unique") for name, value in arguments.items()])
-        except Ambiguous as doubt:
-            warn_once("a call of %s is not cached, since it could get another call's result: %s", self.name, str(doubt))
+        except Ambiguous as error:
+            warn_once("a call of %s is not cached, since it could get another call's result: %s", self.name, str(error))
             return None
 
     def _check_omissions(self, arguments: dict[str, object]) -> None:

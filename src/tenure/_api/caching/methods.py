@@ -25,7 +25,10 @@ def may_be_method(function: Any) -> bool:
 
 
 class Method:
-    """A proxy for the cached function `call` in a class. `call._invalidate_bound` takes the instance first."""
+    """A descriptor that proxies the cached function `call`.
+
+    `call` must have an `_invalidate_bound` attribute: a variant of `invalidate` whose first argument is the instance.
+    """
 
     __slots__ = ("__weakref__", "_call")
 
@@ -48,7 +51,8 @@ class Method:
         delattr(own(self, "_call"), name)
 
     def __reduce_ex__(self, protocol: object) -> Any:
-        return self.__qualname__  # pickle by name, like a function; only reached through `staticmethod`
+        # Pickle by name, like a function. This is only reached for static methods.
+        return self.__qualname__
 
     def __repr__(self) -> str:
         return repr(own(self, "_call"))

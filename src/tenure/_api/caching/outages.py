@@ -1,7 +1,7 @@
 """`Outage`: a thread-safe circuit breaker that stops a process's caches from waiting for an unresponsive store.
 
-The breaker opens when a call fails slowly. Later calls then fail immediately, until a probe on tenure's background
-thread gets an answer. Fast failures do not open the breaker, since retrying them costs nothing.
+The breaker opens when a call fails after a noticeable wait. Later calls then fail immediately, until a probe on
+tenure's background thread gets a response. Fast failures do not open the breaker, since they do not hold up callers.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ warned: set[tuple[object, ...]] = set()
 
 
 def warn_once(message: str, *arguments: object) -> None:
-    """Log a warning, unless this process has logged the same one."""
+    """Log a warning, unless this process has already logged it."""
     if (message, *arguments) not in warned:
         warned.add((message, *arguments))
         logger.warning(message, *arguments)
@@ -56,10 +56,11 @@ def is_outage(error: TenureError, backend: Backend | None = None) -> bool:
 
 
 class Outage:
-    """One backend's circuit breaker, returned by `outage_of`. It references the backend only during a probe."""
+    """The circuit breaker for one backend (see `outage_of`). It holds a reference to the backend only while probing."""
 
     def __init__(self) -> None:
-        self._began: dict[None, float] = {}  # a dict, so that an atomic `setdefault` picks one caller to log
+        # When the outage began. Kept in a dict so that `setdefault` can atomically pick one caller to log it.
+        self._began: dict[None, float] = {}
         self._skips_reads = self._skips_writes = False
         self._waited_at = 0.0
         self._has_lost_writes = False
@@ -95,7 +96,8 @@ class Outage:
                 self._probe_checked_at = 0.0
                 self._count_failure(data, writes=writes)
             raise
-        if writes and self._began:  # probing stops if the store is read-only, so restart it to end the outage
+        # Probing stops while the store is read-only. Now that a write has succeeded, probe again to end the outage.
+        if writes and self._began:
             self._probe_soon(data)
 
     def _count_failure(self, data: Database, *, writes: bool) -> None:
@@ -105,7 +107,8 @@ class Outage:
         self._probe_soon(data)
 
     def _probe_soon(self, data: Database) -> None:
-        if now_s() >= self._probe_checked_at + PROBE_TIMEOUT_S:  # retried in case no thread could be started
+        # Repeat this periodically, in case the background thread failed to start last time.
+        if now_s() >= self._probe_checked_at + PROBE_TIMEOUT_S:
             self._probe_checked_at = now_s()
             background().post(self._start_probe, Database(data.backend, data.number, PROBE_TIMEOUT_S))
 

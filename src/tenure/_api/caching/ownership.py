@@ -1,8 +1,9 @@
 """`Ownership`: keeps functions that have the same default name from getting each other's results. Thread-safe.
 
-Cache keys include neither a function's code nor its captured values. Within a process, a name is therefore reserved for
-its first definition in a file, and for the captured values of the first closure that is called. The check happens on a
-function's first call, once its variables are assigned and its store is open.
+Cache keys include neither a function's code nor its captured values, so two functions with the same name would collide.
+Within a process, only the first definition of a name in a file may use the cache. A closure must also have captured the
+same values as the first closure called under that name. The check is made on a function's first call, when its
+variables have been assigned and its store is open.
 
 Functions only conflict if their stores may share data; see `Backend.data_scope`.
 """
@@ -39,7 +40,7 @@ class Load(NamedTuple):
     Reloading a module reuses its globals but replaces its `__spec__`, so both are needed to identify an execution.
 
     Attributes:
-        variables: the id of the module's globals. A reference would keep them alive.
+        variables: the `id()` of the module's globals, stored instead of a reference so that they can be freed.
         stores: weak references to each function's stores, keyed by the function's line number.
     """
 

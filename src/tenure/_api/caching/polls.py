@@ -1,11 +1,11 @@
 """`Poll`: coalesces the requests of callers in one process that wait for the same cache entry. Thread-safe.
 
-Instead of every waiter polling the entry, one waiter polls, and the others read only after it has seen a change. Only
-hints are shared, never results, so no lock is needed: a race just costs an extra request or pause. No waiter depends on
-another, since any of them may be cancelled or stuck in a blocked event loop.
+One waiter polls the entry, and the others read it only after that waiter has seen a change. Waiters share hints but
+never results, so no lock is needed: a race just costs an extra request or pause. No waiter relies on another to make
+progress, since any of them may be cancelled or stuck in a blocked event loop.
 
-A rejected claim, for example in a full store, is invisible to reads. After a rejection, each waiter that saw the same
-state therefore makes its own attempt.
+If the store rejects a claim, for example because it is full, polling cannot reveal that. After a rejection, every
+waiter that saw the entry in the same state therefore tries to claim it for itself.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Poll:
 
     @contextlib.contextmanager
     def waiting(self) -> Iterator[Poll]:
-        """Wrap a caller's wait. Unless it ends by cancellation, prompt the other waiters to read the entry again."""
+        """Wrap a caller's wait. On exit, make the other waiters reread the entry, unless the caller was cancelled."""
         try:
             yield self
         except Exception:

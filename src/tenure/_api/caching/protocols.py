@@ -32,11 +32,11 @@ class Cached(Protocol[P, R_co]):
             **kwargs: its keyword arguments.
 
         Raises:
-            InvalidArgument: an argument's type cannot be part of a cache key, or the result is not JSON.
+            InvalidArgument: an argument's type cannot be part of a cache key, or the result is not JSON-serializable.
         """
 
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Delete the cached result for these arguments. Later calls only see computations that start after this.
+        """Delete the cached result for these arguments. Computations in progress will not be cached.
 
         Args:
             *args: the positional arguments of the call.
@@ -47,7 +47,7 @@ class Cached(Protocol[P, R_co]):
         """
 
     def invalidate_all(self) -> None:
-        """Delete all of the function's cached results. Later calls only see computations that start after this.
+        """Delete all of the function's cached results. Computations in progress will not be cached.
 
         Raises:
             Timeout, OutcomeUnknown: the store did not answer, so some results may still be cached.
@@ -64,13 +64,13 @@ class AsyncCached(Protocol[P, R_co]):
         """
 
     async def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Delete the cached result for these arguments. Later calls only see computations that start after this.
+        """Delete the cached result for these arguments. Computations in progress will not be cached.
 
         See `Cached.invalidate`.
         """
 
     async def invalidate_all(self) -> None:
-        """Delete all of the function's cached results. Later calls only see computations that start after this.
+        """Delete all of the function's cached results. Computations in progress will not be cached.
 
         See `Cached.invalidate_all`.
         """
@@ -101,7 +101,7 @@ class Inferred(Protocol[P, R_co]):
 
 
 class TakesSelf(Protocol[S_contra, P, R_co]):
-    """A function whose first parameter is named `self`. Without that name, mypy would bind static methods too."""
+    """A function whose first parameter is named `self`. Requiring that name keeps mypy from binding static methods."""
 
     def __call__(function, /, self: S_contra, *args: P.args, **kwargs: P.kwargs) -> R_co: ...  # noqa: N805
 

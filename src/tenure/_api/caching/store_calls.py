@@ -1,6 +1,7 @@
 """Blocking and asyncio adapters for store calls, so that cache misses can be implemented once, as coroutines.
 
-With `BlockingCalls`, such a coroutine never suspends, so it needs no event loop. `AsyncCalls` needs no thread.
+With `BlockingCalls`, the coroutine never suspends, so it can run without an event loop. With `AsyncCalls`, it runs on
+an event loop without occupying a thread.
 """
 
 from __future__ import annotations

@@ -4,12 +4,13 @@ A *window* is one period of a limit, and has a counter in the Raft group. A `Win
 `Question` is a request that waits for the group's decision. *Credit* (a `Grant`) is the fraction of a limit that the
 process may allow before the group has counted those requests.
 
-Each *procedure* is a generator that yields its reads and writes, so it is written once for threads and for asyncio.
-Only one procedure works on a window at a time.
+Each *procedure* is a generator that yields its reads and writes, so the blocking and asyncio APIs can share it. Only
+one procedure works on a window at a time.
 
-Adding to a counter needs no read and never conflicts, but it also counts a request that is then refused. That does no
-harm if the window is full. Where it would take capacity from later requests, `count_carefully` reads first and writes
-by compare-and-set. Nothing is ever subtracted: a refund could arrive in the next window.
+Incrementing a counter needs no read and never conflicts, but it counts a request even if that request is then refused.
+This is harmless if the window is already full. When it would waste capacity that later requests could use,
+`count_carefully` reads the counter first and updates it with compare-and-set. Counters are never decremented, because
+the decrement could land in the next window.
 """
 
 from __future__ import annotations
@@ -55,7 +56,8 @@ Steps: TypeAlias = "Generator[bytes | tuple[Read, list[bytes]], Any, T]"  # yiel
 Batch: TypeAlias = "dict[Window, list[Question]]"
 
 SMALL_PART = 64  # a refused request may still be counted if it costs at most 1/64 of the limit
-MAX_CONFLICTS = 12  # exceeds the total requests allowed by a small limit, so only large, busy limits reach it
+# A small limit fills up before it can cause this many conflicts, so only large, busy limits reach this bound.
+MAX_CONFLICTS = 12
 
 
 def perform(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
@@ -122,11 +124,12 @@ def reset(names: list[Name]) -> Steps[None]:
 def needs_care(question: Question, now: float) -> bool:
     """Whether a request must be counted by `count_carefully` instead of a plain addition.
 
-    A plain addition counts even a request that is then refused. True if that would take capacity from later requests.
+    A plain addition counts a request even if it is refused, which can waste capacity that later requests could use.
     """
     window = question.window
     is_large = question.cost * SMALL_PART > question.limit
-    if window.slides:  # a sliding window frees capacity continuously, so each counted refusal displaces a request
+    # A sliding window frees capacity continuously, so counting a refused request takes capacity from a later one.
+    if window.slides:
         is_stale = not window.seen_at or now - window.seen_at > window.name[1] / 20
         return question.cost > 0 and (is_large or is_stale or window.used(now) * 4 > question.limit * 3)
     return is_large and question.cost > 1
@@ -145,7 +148,8 @@ def fitting(window: Window, questions: list[Question], now: float) -> list[Quest
 def count_together(batch: Batch, grant: Grant) -> Steps[None]:
     """Add to the counters of many windows in one write, and answer the questions that were counted.
 
-    Each counter grows by the cost of the allowed but unreported requests, plus the cost of the questions that fit.
+    Each counter is increased by the cost of the locally allowed requests that have not been reported yet, plus the cost
+    of the questions that fit within the limit.
     """
     asked_at = now_s()
     parts, additions = [], []
@@ -171,10 +175,10 @@ def count_together(batch: Batch, grant: Grant) -> Steps[None]:
 
 
 def count_carefully(window: Window, questions: list[Question], grant: Grant) -> Steps[None]:
-    """Read a window's counter, and count only the questions that fit, by compare-and-set.
+    """Read a window's counter, then use compare-and-set to count only the questions that fit within the limit.
 
-    Far from the limit, or after `MAX_CONFLICTS` conflicts, this falls back to `count_together`. If the counter exists,
-    this also determines when the window ends.
+    Falls back to `count_together` if the count is well below the limit, or after `MAX_CONFLICTS` conflicts. If the
+    counter exists, this also determines when the window ends.
     """
     if window.unconfirmed():
         yield from count_together({window: []}, grant)
@@ -207,7 +211,7 @@ def look(batch: Batch, grant: Grant) -> Steps[None]:
 
 
 def survey(window: Window, grant: Grant) -> Steps[bytes | None]:
-    """Read one window's count and, if unknown, its end, and update the window. Returns the counter's stored value."""
+    """Refresh a window's count, and fetch its end time if that is unknown. Returns the counter's stored value."""
     stored: list[bytes | None] = yield VALUES, list(window.counters)
     update_window(window, stored, grant)
     if stored[0] is not None and not window.is_end_known:
@@ -228,7 +232,7 @@ def update_window(window: Window, stored: list[bytes | None], grant: Grant) -> N
 
 
 def confirm(window: Window, count: int, sent: int, counted: list[Question], grant: Grant, now: float) -> None:
-    """Update a window from the group's `count`, and answer the questions `counted`.
+    """Update a window from the group's `count`, and answer the questions in `counted`.
 
     `count` already includes the cost of those questions. It also includes `sent`, the cost of the locally allowed
     requests that this process has just reported.

@@ -4,15 +4,15 @@ All processes together get a quarter of each limit. A process *reserves* its sha
 the amount. Locks are used because they expire, work when the store is full, do not show up as keys, and exist in every
 release. Two rules keep the total within bounds:
 
-- Before using a larger reservation, a process lists all reservations, and uses only what the others leave free. In any
-  set of processes, the one that listed last has seen the reservations of all the others.
+- After increasing its reservation, a process lists all reservations and uses only the credit that the others have not
+  reserved. If several processes race, the last one to list the reservations sees all of them.
 - Before releasing a reservation, a process stops using it and reports the requests that it allowed under it.
 
 Each process aims for an equal share. A new process starts with a reservation of zero, which signals the others to lower
 theirs. A *grant* (`Grant`) is reserved credit that the process may use now. Amounts are in *units* of 1/16384 of a
 limit. A *review* lists all reservations and adjusts this process's reservation.
 
-Callers only read the grants and call `want`. Everything else runs on the background thread, with tenure's other tasks.
+Calling threads only read the grants and call `want`. Everything else runs on tenure's background thread.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ __all__ = ["NO_GRANT", "RESERVATION", "UNIT_BITS", "Credit", "Grant"]
 logger = get_logger("tenure.limits")
 
 RESERVATION = b"\0credit:"  # lock name prefix, followed by ids for the process and holder, and the units
-UNIT_BITS = 14  # a unit is a limit divided by 2 to this power
+UNIT_BITS = 14  # one unit is limit / 2**UNIT_BITS
 ALL_UNITS = (1 << UNIT_BITS) // 4
 MAX_UNITS = (1 << UNIT_BITS) // 10 + 1  # one process gets at most a tenth of a limit
 TTL_S = 30.0
@@ -50,7 +50,8 @@ RENEW_S = 8.0  # the renewal interval, and the longest time between two reviews
 REVIEW_S = 1.0  # the shortest time between two reviews
 LISTED_PER_S = 16  # reviews are paced to list about this many locks a second, to avoid flooding the group
 IDLE_S = 30.0  # credit is released after this long without requests
-MAX_RESERVATIONS = 2  # how many unused reservations to track; any more, left by retries in an outage, just expire
+# How many unused reservations to track. Retries during an outage can create more, which are left to expire.
+MAX_RESERVATIONS = 2
 NO_CREDIT = "cannot reserve a local share of the rate limits, so every request goes to the group: %s"
 GRACE_S = 0.05  # time for callers that read a grant just before it was lowered to finish using it
 
@@ -62,7 +63,7 @@ class Grant:
         units: the amount, which never grows.
         since: when the grant began.
         until: when the grant ends, unless it is renewed.
-        version: a version (revision) of the store that includes the counts of all earlier users of this credit.
+        version: a store revision that includes all requests reported by previous holders of this credit.
     """
 
     __slots__ = ("since", "units", "until", "version")
@@ -91,7 +92,7 @@ class Credit:
     """Reserves, renews and releases the credit of one store in one process.
 
     Attributes:
-        grants: the usable grants, from the oldest and smallest to the newest. Each amount includes the older ones.
+        grants: the usable grants, from oldest and smallest to newest and largest. The amounts are cumulative.
     """
 
     def __init__(self, backend: Backend, send_counts: Callable[[], Awaitable[bool]]) -> None:
@@ -99,7 +100,8 @@ class Credit:
         self._backend = backend
         self._send_counts = send_counts
         self._prefix = b"%b%b:" % (RESERVATION, os.urandom(8).hex().encode())
-        self._reservations: list[Reservation] = []  # all that may exist in the group; the last one is in use
+        # Every reservation that this process may still hold in the group. The last one is in use.
+        self._reservations: list[Reservation] = []
         self._renewed_at = 0.0
         self._wanted_at = 0.0
         self._task: asyncio.Task[None] | None = None
@@ -111,7 +113,7 @@ class Credit:
     def want(self, now: float) -> None:
         """Record a request that could use credit. Two such requests within `IDLE_S` make the process reserve credit.
 
-        A single request does not, because a short-lived process might exit without releasing its reservation.
+        One request is not enough, because a short-lived process might exit without releasing its reservation.
         """
         last, self._wanted_at = self._wanted_at, now
         if self._task is None and last and now - last < IDLE_S:
@@ -187,7 +189,7 @@ class Credit:
         """
         try:
             held = await self._backend.query_async(holders_command(RESERVATION, RESERVATION[:-1] + b";"), None)
-        except InvalidArgument:  # a member of release 3757888 can only list all locks
+        except InvalidArgument:  # members on the older version 3757888 cannot list a range of locks
             held = await self._backend.query_async([b"TENURE.LOCKS"], None)
         others: dict[bytes, int] = {}
         for name, *_ in held:
@@ -198,7 +200,7 @@ class Credit:
         return ALL_UNITS - sum(others.values()), min(MAX_UNITS, ALL_UNITS // (len(others) + 1)), len(held)
 
     async def _reserve(self, units: int) -> None:
-        """Replace this process's reservation by one of `units`. The new lock is taken before the old is released."""
+        """Replace this process's reservation with one for `units`, taking the new lock before releasing the old."""
         holder = int.from_bytes(os.urandom(8)) >> 1 | 1
         reservation, asked_at = Reservation(b"%b%x:%d" % (self._prefix, holder, units), holder, units), now_s()
         self._reservations.insert(0, reservation)  # track it first, so it is released even if the answer is lost

@@ -1,7 +1,8 @@
 """Publishes which rate limits are refusing requests, for the admin page and the metrics.
 
-A process publishes a limit by posting a *notice*: a lock that no client waits for, whose name identifies the limit. The
-admin page lists these locks. Notices are throttled, because refusals come in floods and clients control the keys.
+A process reports such a limit by posting a *notice*: a lock that serves only as a marker, and whose name identifies the
+limit. The admin page lists these locks. Notices are throttled, because refusals come in bursts and clients can generate
+any number of keys.
 
 Not every refusal reaches `note_refusal`: the limiter's compiled fast path (`LimitShortcut`) only counts its refusals.
 However, the fast path is skipped for the first refusal in each window, and whenever the cached count is more than half

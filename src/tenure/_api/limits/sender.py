@@ -40,9 +40,11 @@ logger = get_logger("tenure.limits")
 
 PAUSE_S = 0.05  # the pause between rounds, unless a caller is waiting or a share is running out
 LONG_PAUSE_S = 0.5  # how often to update a counter that is far from its limit
-BUSY_WRITES, MAX_STRETCH = 25, 4  # above this many writes a second, `write_pause_s` grows by up to this factor
+# Above `BUSY_WRITES` writes per second, the pause between rounds is lengthened, by a factor of at most `MAX_STRETCH`.
+BUSY_WRITES, MAX_STRETCH = 25, 4
 BATCH = 500  # the maximum number of windows per round
-MAX_CAREFUL = 32  # the maximum per round for `count_carefully`, which needs separate requests for each window
+# The maximum number of windows per round that use `count_carefully`, which sends separate requests for each window.
+MAX_CAREFUL = 32
 ROUND_TRIPS = 8  # how many durations `round_trips_s` keeps
 DAMAGED = ("not_an_integer", "wrong_type")  # error reasons that affect only a single counter
 NO_ANSWER = "limit: the group did not answer in time to count this request"
@@ -53,7 +55,7 @@ class Sender:
 
     Attributes:
         windows: the current window of each limit.
-        unsent: the windows whose counts will be sent.
+        unsent: the windows with counts that have not been sent yet.
         silent_since: when the sender began waiting for an answer; -inf after a failure, inf if it is not waiting.
         heard_at: when the group last answered a request. One round can involve many requests.
         round_trips_s: how long the last few writes took.
@@ -124,7 +126,7 @@ class Sender:
     async def close(self) -> None:
         """Send the last counts, and release the lock that reserves this process's share of the limits.
 
-        If this is cancelled, nothing more is sent.
+        Cancelling this coroutine discards any counts that are still unsent.
         """
         try:
             await self.credit.close()
@@ -251,7 +253,8 @@ class Sender:
             if window.end <= now and (window.seen_at or window.slides or not questions):
                 for question in questions:
                     question.answer(None)
-                if window.slides and window.unconfirmed():  # late counts for a fixed window would hit the next one
+                # Drop the late counts of a fixed window, since they would be added to the next window.
+                if window.slides and window.unconfirmed():
                     together[window] = []
             elif not questions:
                 if window.unconfirmed():
@@ -302,8 +305,8 @@ class Sender:
     def _fail(self, batch: Batch, error: Exception) -> bool:
         """Handle a failed procedure: pass `error` to the callers, and keep the counts for the next write.
 
-        After an unknown outcome the counts may be added twice, which errs on the side of refusing. Returns True if the
-        group did answer, and the error only means that a counter's key holds no integer.
+        If the write's outcome is unknown, the counts may be added twice, which only makes the limit stricter. Returns
+        True if the group did respond, and the error only means that a counter's value is not an integer.
         """
         questions = [question for asked in batch.values() for question in asked]
         if isinstance(error, InvalidArgument) and error.details.get("reason") in DAMAGED:
@@ -313,7 +316,8 @@ class Sender:
         if not self.is_closed and not isinstance(error, Closed):
             self._report(f"cannot update the rate-limit counters: {error}")
         self.silent_since = -math.inf
-        if isinstance(error, Timeout | OutcomeUnknown):  # callers without a deadline time out when a write does
+        # Pass a timeout on only to the callers that have no deadline of their own.
+        if isinstance(error, Timeout | OutcomeUnknown):
             questions = [waiter for waiter in (*questions, *self._questions.copy()) if not waiter.has_deadline]
             error = Timeout(f"{NO_ANSWER}: {error}")
         for question in questions:

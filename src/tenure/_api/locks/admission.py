@@ -1,16 +1,16 @@
 """`Attempt`: the algorithm for acquiring semaphore permits, which uses only plain locks.
 
-A *permit* is a lock with a unique name: the semaphore's name, a zero byte, the caller's *size* (the number of permits
-that it allows) and a random number. The caller first takes its permit and then lists all permits. The caller is
-admitted if fewer than *size* permits are ahead of its own. This is safe because, among callers that hold permits at the
-same time, the last to take its permit has seen all the others. A listing omits a permit only once its expiry is in the
-log, so the callers' TTLs and delays do not matter. Callers that take their permits together share one listing.
+A *permit* is a lock with a unique name, made of the semaphore's name, a zero byte, the *size* that the caller specified
+for the semaphore, and a random number. A caller first takes its permit and then lists all permits. It is admitted if
+fewer than *size* permits are ahead of its own. This is safe because, of all the callers that hold permits at the same
+time, the last to take its permit has seen all the others. A permit stays listed until its expiry is recorded in the
+log, so safety does not depend on TTLs or delays. Callers whose permits are taken in one batch share one listing.
 
 The *queue* is one more lock, whose name ends with the zero byte. Callers that find the semaphore full, or the queue
 taken, wait for that lock; see `waitlists`.
 
-Each lock's *token* is higher than those of all locks granted before it. The steps are generators that yield their
-calls, so the same code serves threads and asyncio.
+Permits are ordered by their *tokens*, which increase with every lock granted. The algorithm is written as generators
+that yield their store calls, so the blocking and asyncio APIs can share it.
 """
 
 from __future__ import annotations
@@ -75,8 +75,8 @@ def size_of(permit: Held) -> float:
 def count_ahead(permits: list[Held], token: int, size: int) -> int:
     """Count the permits that are ahead of the caller's own permit, which has `token`.
 
-    Usually only earlier permits count, because the callers of later ones have counted this permit themselves. But a
-    later caller whose size exceeds `size` may have entered although the semaphore is full for this caller. If there is
+    Usually only earlier permits count, because later callers have already taken this permit into account. However, a
+    later caller that specified a larger size may have been admitted when `size` permits were already held. If there is
     such a caller, all other permits count.
     """
     later = [permit for permit in permits if permit.token > token]
@@ -84,9 +84,10 @@ def count_ahead(permits: list[Held], token: int, size: int) -> int:
 
 
 class Attempt:
-    """One attempt to take a permit for each of `waiters`, which must have the same size. Never waits for a vacancy.
+    """One attempt to take a permit for each of `waiters`, without waiting for permits to become free.
 
-    Pass `look()`, `take()` or `take_if_vacant()` to `run` or `run_async`. On an exception, all permits are released.
+    All waiters must have specified the same semaphore size. To make the attempt, call `run` or `run_async` with the
+    result of `look()`, `take()` or `take_if_vacant()`. If that raises, all permits are released.
 
     Attributes:
         permits: the acquisitions that have not been released. After a run, only admitted waiters have one.
@@ -135,16 +136,17 @@ class Attempt:
         return listing_from(self._terms, reply)
 
     def take_if_vacant(self) -> Steps[Listing]:
-        """Like `take`, but only if a first listing shows a vacancy and an empty queue."""
+        """Like `take`, but first check that a permit is free and that no caller is queued."""
         listing = yield from self.look()
         return listing if listing.has_waiters or len(listing.permits) >= self._size else (yield from self.take())
 
     def take(self) -> Steps[Listing]:
-        """Take the permits, list the semaphore, and release those permits that have too many ahead of them."""
+        """Take a permit for each waiter, list all permits, and release those of ours that exceed the size."""
         began = now_s()
         permits = list(map(self._new_permit, self._waiters))
         yield together([(permit.take, permit.take_async, (self._deadline,)) for permit in permits])
-        was_quick = now_s() < began + self._terms.certain_s  # otherwise release 01a181e4 may omit a permit
+        # If taking the permits was slow, a server on the older version 01a181e4 may omit a permit from the listing.
+        was_quick = now_s() < began + self._terms.certain_s
         for permit in permits:
             renewals().keep(permit)
         listing = yield from self._look_promptly()
@@ -181,9 +183,9 @@ class Attempt:
     def _take_again(self, permits: list[Acquisition]) -> Steps[list[Acquisition]]:
         """Request `permits` a second time, as a guard against a failover. Returns those that still have their tokens.
 
-        This is for stores in which a failover may lose renewals of locks, such as PostgreSQL. After a failover, a
-        listing may omit holders that are still running. The store then grants no lock for `failover_pause_s`, so that
-        those holders stop. The second request waits out that pause, or fails at the deadline.
+        This is needed for stores such as PostgreSQL, where a failover can lose lock renewals, so that a listing omits
+        holders that are still running. After a failover, the store grants no locks for `failover_pause_s`, which gives
+        those holders time to stop. The second request waits out that pause, or fails at the deadline.
         """
         backend, left_s = self._backend, max(0.0, self._deadline - now_s())
         requests = (permit.request(locks.TAKE, math.ceil(min(left_s * 1000, locks.FOR_EVER_MS))) for permit in permits)
@@ -195,9 +197,10 @@ class Attempt:
     def _look_promptly(self) -> Steps[Listing]:
         """List the permits, retrying until an answer arrives fast enough to trust. Raises `Timeout` if none does.
 
-        Release 01a181e4 uses the server's clock to decide which permits have expired. If the server stalls just before
-        listing them, it omits permits that were renewed during the stall. A holder gives up some time before its TTL
-        ends, so a listing that takes less than that margin cannot omit a holder with the same TTL.
+        The older version 01a181e4 uses the server's clock to decide which permits have expired. If the server stalls
+        just before listing them, it omits permits that were renewed during the stall. Holders consider a permit lost a
+        safety margin before it expires, so a listing that takes less time than that margin cannot miss an active holder
+        that uses the same TTL.
         """
         margin_s = self._terms.ttl_ms / 1000 - self._terms.certain_s
         ends_at = max(self._deadline, now_s()) + acquisitions.GRACE_S

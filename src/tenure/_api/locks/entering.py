@@ -1,7 +1,7 @@
 """`Entering`: the part of acquiring a semaphore permit that runs in the caller's own thread or task.
 
-The first few callers in a process each make one direct attempt, so an uncontended semaphore needs no thread switch. All
-other callers, and those whose attempt fails, join the process's *waitlist*; see `waitlists`.
+The first few concurrent callers in a process each try once to take a permit directly, so an uncontended semaphore needs
+no thread switch. Other callers, and those whose attempt fails, join the process's *waitlist*; see `waitlists`.
 """
 
 from __future__ import annotations

@@ -54,10 +54,10 @@ NOT_HELD = "this lock object is not held: call `release` once for each `acquire`
 class LockObject(Generic[L]):
     """Base class of `Lock` and `AsyncLock`. Thread-safe, and safe to interrupt at any point.
 
-    An object's acquisitions form a linked list. A granted acquisition is appended with an atomic `setdefault`, but only
-    if the previous one is over. The object therefore admits one block at a time, even after the lock was lost. If the
-    previous block is still running, a waiter releases its grant so that other clients can proceed, and tries again when
-    that block ends.
+    Each lock object keeps its acquisitions in a linked list. A granted acquisition is appended with an atomic
+    `setdefault`, but only if the previous one has ended. Only one block can therefore run per object, even if the lock
+    has been lost. A waiter that is granted the lock while the previous block is still running releases it so that other
+    clients can proceed, and tries again when that block ends.
     """
 
     _new_loss: Callable[[Terms, Acquisition | None], L]
@@ -79,7 +79,7 @@ class LockObject(Generic[L]):
 
     @property
     def token(self) -> int:
-        """The fencing token of this object's latest acquisition; 0 before the first.
+        """The fencing token of this object's latest acquisition, or 0 if it has never been acquired.
 
         It is higher than any earlier holder's token. Include it in requests to other systems, so that they can reject
         late requests from a holder that has lost the lock.
@@ -120,7 +120,7 @@ class LockObject(Generic[L]):
         return now_s() + (self._timeout_s if timeout is None else as_seconds("timeout", timeout))
 
     def _new_acquisition(self, entry: Entry, deadline: float, *, reenters: bool, blocks: bool) -> Acquisition | None:
-        """Return a new acquisition for `entry`, or None if the caller is inside this lock and has re-entered it."""
+        """Return a new acquisition for `entry`, or None if the caller is re-entering a lock that it already holds."""
         terms = self._terms
         terms.backend.attach()
         latest = self._latest()
@@ -243,7 +243,7 @@ class Lock(LockObject[Loss]):
         return owner_from(spans.query(self._terms.backend, self._owner_query(), limit_s))
 
     def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:
-        """Revoke the lock from the holder with this token, in any process, so that it can no longer be renewed.
+        """Revoke the lock so that the holder with this token, which may be in any process, can no longer renew it.
 
         The lock becomes free when its TTL expires or the holder releases it. The holder's `lost` event is set before
         then, but its code keeps running. Only systems that check fencing tokens can reject its requests.
@@ -260,7 +260,7 @@ class Lock(LockObject[Loss]):
         Raises:
             Refused: the leader or the store's feature level is too old, for example just after an upgrade.
             Timeout: the request was not accepted in time and had no effect.
-            OutcomeUnknown: no answer arrived, so the holder may or may not be revoked.
+            OutcomeUnknown: no answer arrived, so the lock may or may not have been revoked.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return revoke(self._terms.backend, self._terms.name, token, limit_s, force=force)
@@ -276,13 +276,13 @@ class Lock(LockObject[Loss]):
 
         Raises:
             LockHeld: another client still holds the lock after `timeout`. It is a subclass of `Timeout`.
-            Timeout, OutcomeUnknown: the group still had not answered a second after `timeout`. The lock is not held.
+            Timeout, OutcomeUnknown: the group did not respond within `timeout` plus one second. The lock is not held.
         """
         self._enter(Entry(), self._deadline(timeout), reenters=False)
         return self
 
     def release(self) -> None:
-        """Release the lock after `acquire`. Any thread or task may call it.
+        """Release the lock after `acquire`. Can be called from any thread or task.
 
         During an outage, this returns within 3 s without raising, and a background thread completes the release.
 
@@ -366,7 +366,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         return owner_from(await spans.query_async(self._terms.backend, self._owner_query(), limit_s))
 
     async def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
-        """Revoke the lock from the holder with this token, in any process, so that it can no longer be renewed.
+        """Revoke the lock so that the holder with this token, which may be in any process, can no longer renew it.
 
         See `Lock.revoke`.
         """
@@ -379,7 +379,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         return self
 
     async def release(self) -> None:
-        """Release the lock after `acquire`. Any thread or task may call it. See `Lock.release`."""
+        """Release the lock after `acquire`. Can be called from any thread or task. See `Lock.release`."""
         self._check_held()
         await self._leave(None)
 
@@ -484,7 +484,7 @@ async def give_back_async(acquisition: Acquisition | None) -> None:
 def may_wait() -> bool:
     """Whether the current thread may block for a release: false on the background thread and in gevent's hub.
 
-    The garbage collector can close a generator, and thus exit its `with` block, in either of them.
+    The garbage collector can run in either place, and may exit a `with` block there by closing a generator.
     """
     hubs = sys.modules.get("gevent.hub")
     return not background().is_current_thread() and (hubs is None or not isinstance(hubs.getcurrent(), hubs.Hub))

@@ -44,8 +44,8 @@ def check_arguments(token: object, force: object) -> None:
 def revoke(backend: Backend, name: bytes, token: int, timeout_s: float | None, *, force: bool = False) -> bool:
     """Stop the holder with `token` from renewing the lock. With `force`, free the lock immediately.
 
-    Returns whether that holder had the lock. With `force`, the owner is looked up first, because a request that is
-    retried after a lost answer would find the lock already free.
+    Returns whether that holder had the lock. With `force`, the owner is looked up beforehand: if the response is lost
+    and the request is retried, the retry finds the lock already free.
     """
     check_arguments(token, force)
     deadline = deadline_of(timeout_s)

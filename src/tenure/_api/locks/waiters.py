@@ -33,7 +33,7 @@ class Waiter:
         restarts: how many times the caller has had to start over.
         number: a sequence number that records the order of arrival.
         block: identifies the caller. Each permit gets a copy.
-        outcome: the permit's acquisition, or an error. If the answer is None, the caller starts over.
+        outcome: the permit's acquisition or an error. If it is still None once answered, the caller must start over.
     """
 
     def __init__(self, terms: Terms, size: int, entry: Entry, deadline: float, restarts: int) -> None:
@@ -47,7 +47,7 @@ class Waiter:
         self._uncollected = {None: True}
 
     def is_answered(self) -> bool:
-        """Whether the waiter has its answer, or needs none because it has left."""
+        """Whether the waiter has been answered or has stopped waiting."""
         return self._is_answered
 
     def answer(self, outcome: Acquisition | Exception | None) -> None:
@@ -73,4 +73,5 @@ class Waiter:
         self._is_answered = True
         if isinstance(outcome := self.outcome, Acquisition):
             discard(outcome)
-        self._uncollected.clear()  # otherwise the caller would appear hung, restarting all waiters in its thread
+        # Otherwise the waitlist would consider this caller hung, and make all waiters in its thread start over.
+        self._uncollected.clear()

@@ -1,12 +1,13 @@
 """`Waitlist`: a process's callers that are waiting for a semaphore, and the tasks that admit them.
 
 Waiters send no requests themselves; the background thread acquires permits on their behalf. Waiters that arrive
-together form a *party*, which waits for the semaphore's *queue* lock with a single request. The leader thus preserves
-the order of arrival across processes, including those on release 39ca597c, where each caller waits for that lock.
+together form a *party*, which waits for the semaphore's *queue* lock with a single request. The leader grants that lock
+in order of arrival, which keeps the semaphore fair across processes. This is compatible with the older version
+39ca597c, in which each caller waits for the queue lock individually.
 
-A party's *turn* lasts while it holds the queue lock. During its turn, the party renews that lock, polls for vacancies,
-and takes a permit for each one. A release in this process wakes it early. The party releases the queue before its last
-waiter returns, so that this caller does not find the queue taken if it comes straight back.
+A party's *turn* lasts as long as it holds the queue lock. During its turn, the party renews that lock, polls for free
+permits and takes them. Releasing a permit in this process triggers an immediate poll. The party releases the queue lock
+before its last waiter returns, so that the waiter finds the queue empty if it acquires again right away.
 
 Safety does not depend on any of this. See `admission` for the rule that admits callers, and for the terminology.
 """
@@ -70,7 +71,10 @@ class Party:
         return next(iter(self.waiters))
 
     def next_for(self, held: int) -> list[Waiter]:
-        """Return the leading waiters that have the same size and can be admitted while `held` permits are taken."""
+        """Return the waiters at the front that can be admitted while `held` permits are taken.
+
+        The result only includes consecutive waiters that specified the same semaphore size.
+        """
         size = self.first.size
         alike = takewhile(lambda waiter: waiter.size == size, self.waiters)
         return list(islice(alike, max(0, min(size - held, MAX_AT_ONCE))))
@@ -178,7 +182,10 @@ class Waitlist:
         return party
 
     async def _admit_at_once(self, party: Party) -> None:
-        """Fill the vacancies that a single listing shows. Later vacancies may be owed to waiters in other processes."""
+        """Admit waiters for the permits that are free now.
+
+        Permits freed later may belong to other processes' waiters.
+        """
         listing = None
         while party.waiters and listing is None:
             listing = await self._look(party)
@@ -283,7 +290,8 @@ class Waitlist:
             self._remove(waiter)
             waiter.answer(own_copy(outcome) if isinstance(outcome, TenureError) and len(outcomes) > 1 else outcome)
         if admitted := [waiter for waiter, outcome in outcomes.items() if isinstance(outcome, Acquisition)]:
-            # Double the limit on each restart. Otherwise tasks on a slow event loop would never be admitted.
+            # Give callers twice as long to collect their permits after each restart. Otherwise tasks on a slow event
+            # loop would never be admitted.
             limit_s = QUEUE_TTL_S * 2 ** min(max(waiter.restarts for waiter in admitted), MAX_DOUBLINGS)
             asyncio.get_running_loop().call_later(limit_s, self._pass_over, admitted)
 
@@ -338,7 +346,7 @@ class Waitlist:
 
 
 async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
-    """Fail `waiter` with `LockHeld`, or with the error from a probe query if there is an outage.
+    """Fail `waiter` with `LockHeld`. If a probe shows that the group is unavailable, report that error instead.
 
     `leaving` is the task, if any, that is releasing the queue lock.
     """
@@ -381,7 +389,7 @@ async def leave_queue(turn: Acquisition) -> None:
 
 
 def own_copy(error: TenureError) -> TenureError:
-    """Copy an error for one of several callers, since raising it adds to its traceback."""
+    """Copy an error so that each caller can raise its own instance, with its own traceback."""
     copied = copy.copy(error)
     copied.__cause__ = error.__cause__
     return copied

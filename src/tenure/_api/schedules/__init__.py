@@ -1,1 +1,1 @@
-"""Scheduled functions. `scheduler.py` defines `Schedule`, and `runner.py` the task that starts its runs."""
+"""Scheduled functions. See `scheduler.py` for `Schedule`, and `runner.py` for the task that starts each run."""

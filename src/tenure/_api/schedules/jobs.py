@@ -44,8 +44,8 @@ class Run:
         due: when the run was due. This is the same for all attempts.
         attempt: the attempt number, which is above 1 if earlier attempts were interrupted.
         token: the fencing token, higher than that of every earlier run and attempt.
-        lost: an event that is set when this run is no longer guaranteed to be the only one, because this process has
-            lost contact with the group or the time limit has passed.
+        lost: an event that is set when another run may start concurrently, because this process has lost contact with
+            the group or the time limit has passed.
         stopping: an event that is set when the function should return, because the schedule is stopping or the time
             limit has passed.
     """
@@ -58,7 +58,7 @@ class Run:
     _marks: set[str] = field(default_factory=set, init=False, repr=False, compare=False)
 
     def mark_interrupted(self) -> None:
-        """Declare that the function is returning before its work is done, so that the run is started again.
+        """Mark this run as unfinished, so that it is retried after the function returns.
 
         If `stopping` is set, the run is always restarted, even with `retry=False`. Otherwise the attempt is treated as
         if its process had died. A run that raises or exceeds its time limit still fails.
@@ -83,7 +83,7 @@ class Job:
     Attributes:
         thread: the thread or greenlet that calls the function.
         was_cut_off: whether the function's coroutine was cancelled at the time limit.
-        paused_at: when the function was asked to stop because the main thread had ended; infinite until then.
+        paused_at: when the function was asked to stop because the main thread had exited, or `math.inf` if it was not.
     """
 
     def __init__(
@@ -125,9 +125,9 @@ class Job:
     def _was_broken_by_exit(self, error: BaseException | None) -> bool:
         """Whether `error` was caused by the process shutting down, rather than by the function itself.
 
-        Once the main thread has ended, Python rejects new work in thread pools, and later also refuses to start
-        threads. A server ends the application's lifespan even earlier, which can cause any kind of error, for example
-        from a closed database.
+        Once the main thread has exited, Python rejects new work in thread pools, and later also refuses to start
+        threads. An ASGI server runs the application's lifespan shutdown even earlier. After that, the function can fail
+        with any kind of error, for example because its database has been closed.
         """
         if lifespans().has_stopped_since(self._began_at):
             return True

@@ -60,8 +60,8 @@ class Plan:
     def due(self, after_ms: int, now_ms: int, starting: tuple[int, int]) -> int | None:
         """Return the due time of the run to start now, or None if no run after `after_ms` is due.
 
-        Without `catch_up`, a run that is too late is skipped. `starting` is the period in which this process was not
-        yet allowed to start runs. That time does not count as lateness.
+        Without `catch_up`, a run that is too late is skipped. `starting` is the (start, end) of the period during which
+        this process was not yet allowed to start runs. That period is ignored when measuring how late a run is.
         """
         due = latest_due(self.timetable, after_ms, now_ms)
         if due is None or self.catch_up:
@@ -76,7 +76,7 @@ class Plan:
     def matches(self, record: Record) -> bool:
         """Whether `record` was written under this plan's timetable.
 
-        Records from release 3757888 do not include a timetable. They match if their due time fits this timetable.
+        The older version 3757888 did not record the timetable. Its records match if their due time fits this timetable.
         """
         if record.every is None:
             return record.state == "new" or self.timetable(record.due_ms - 1) == record.due_ms

@@ -1,4 +1,4 @@
-"""The two keys of a schedule: the record of its latest run, and a client's request for an extra run (`run_now`).
+"""The stored state of a schedule. One key records the latest run, and another holds a pending `run_now` request.
 
     tenure:schedule:NAME            JSON, which operators can read
     tenure:schedule-request:NAME    any value
@@ -41,10 +41,11 @@ class Record:
 
     In the state "new", `due_ms` is when the schedule was first declared.
 
-    `every` and `tz` describe the timetable, which has been in effect since `since_ms`. The next fields describe
-    finished runs: `succeeded_ms` is when the last successful run ended (or 0), and `duration_ms` is the last run's
-    duration. Release 3757888 writes none of these. `handed_back` counts this run's attempts that stopped on request,
-    which do not count towards the attempt limit.
+    `every` and `tz` describe the timetable, which has been in effect since `since_ms`. `succeeded_ms` is when the last
+    successful run ended (0 if none has), and `duration_ms` is how long the last run took. `handed_back` is the number
+    of this run's attempts that stopped on request; these do not count towards the attempt limit.
+
+    The older version 3757888 writes only the first five fields.
     """
 
     due_ms: int

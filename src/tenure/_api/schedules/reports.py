@@ -1,7 +1,7 @@
 """`Reports`: warns when a schedule's runs are skipped, start late, or take too long.
 
-A report goes to the log, and is published in the store as a *problem*, which the status and the metrics show. Only
-tenure's background thread runs this code.
+Each warning is logged, and also published in the store as a *problem*, which appears in the status output and the
+metrics. This code runs only on tenure's background thread.
 """
 
 from __future__ import annotations
@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Reports"]
 
-TOLERANCE_S = 1.0  # shorter delays are treated as jitter, even if they skip runs at a very short interval
+# Shorter delays are treated as jitter and not reported, even if they make a very frequent schedule skip runs.
+TOLERANCE_S = 1.0
 QUIET_S = 60.0  # the minimum time between log messages of the same kind
 
 
@@ -62,7 +63,7 @@ class Reports:
             asyncio.get_running_loop().call_later(QUIET_S, self._log_skipped)
 
     def waiting(self, due_ms: int, waited_ms: int) -> None:
-        """Report the run due at `due_ms` as late, once, if this process has waited over `LATE_MS` to start it."""
+        """Report a run as late if this process has waited more than `LATE_MS` to start it. Reports each run once."""
         if waited_ms > LATE_MS and due_ms != self._late_ms:
             self._late_ms = due_ms
             cause = "an earlier run or another process held its lock, or the group was unreachable"

@@ -122,8 +122,8 @@ def timetable_of(every: object, zone: tzinfo) -> Timetable:
 def next_daily(at: time, zone: tzinfo, after: int) -> int:
     """Return the next occurrence of the time of day `at` in `zone`, later than the instant `after`.
 
-    There is exactly one such instant a day, even when the clocks change: a repeated time counts only the first time,
-    and a skipped time is shifted.
+    There is exactly one occurrence per day, even across daylight saving changes. If the time occurs twice, the first
+    occurrence is used. If it does not exist, it is shifted by the length of the gap.
     """
     today = date_of(after, zone).date()
     instants = (instant_of(datetime.combine(today + timedelta(days), at, zone)) for days in count(-1))
@@ -142,7 +142,7 @@ def next_beginning(is_wanted: Callable[[datetime], bool], zone: tzinfo, after: i
 
 
 def next_hour(zone: tzinfo, after: int) -> int:
-    """Return the first full hour in `zone` after `after`. A zone may differ from UTC by half an hour."""
+    """Return the start of the next hour in `zone`, whose UTC offset may not be a whole number of hours."""
     offset = (date_of(after, zone).utcoffset() or timedelta()) // MILLISECOND
     return ((after + offset) // HOUR_MS + 1) * HOUR_MS - offset
 
@@ -155,7 +155,8 @@ def next_by_cron(line: str, zone: tzinfo, after: int) -> int:
         raise InvalidArgument("every: cron lines need the `cron` extra: pip install cronsim", field="every") from None
     try:
         for date in CronSim(line, date_of(after, zone)):
-            if instant_of(date) > after:  # in a repeated hour, a later time of day can be an earlier instant
+            # When the clocks go back, a later time of day can be an earlier instant.
+            if instant_of(date) > after:
                 return instant_of(date)
     except CronSimError as error:
         raise InvalidArgument(f"every: {line!r} is not a valid cron line: {error}", field="every") from None
@@ -165,8 +166,8 @@ def next_by_cron(line: str, zone: tzinfo, after: int) -> int:
 def latest_due(timetable: Timetable, after: int, now: int) -> int | None:
     """Return the last due instant in (`after`, `now`], or None if there is none.
 
-    A long outage can miss millions of runs, and evaluating a cron expression can take milliseconds. The search
-    therefore goes back from `now` in doubling steps, and then bisects.
+    Millions of runs can be missed during a long outage, and evaluating a cron expression can take milliseconds. Instead
+    of iterating over them, this searches backwards from `now` in doubling steps, and then bisects.
     """
     due, upper = timetable(after), now
     if due > now:

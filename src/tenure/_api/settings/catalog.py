@@ -1,9 +1,8 @@
 """Publishes the settings in use, with their types and defaults, so that an admin page in any process can show them.
 
-Each field is published as a *notice*: a lock in the store that no client waits for. The lock is named after the field's
-key. Its *note*, a text that is stored with a lock, describes the field. A process lists the notices first, and writes
-only those that are missing, different or about to expire. The number of writes therefore does not grow with the number
-of processes.
+Each field is published as a *notice*: a lock that serves only as a marker. The lock is named after the field's key, and
+its *note* (text stored with the lock) describes the field. A process lists the existing notices first, and writes only
+those that are missing, outdated or about to expire, so adding processes does not add writes.
 
 The leader never evicts a key that has such a notice (`_store/state/settings_in_use.pxd`).
 """
@@ -35,7 +34,8 @@ TTL_S = 600.0
 REVIEW_S = 120.0
 SETTLING_S = 1.0  # an initial delay, so that short-lived processes publish nothing
 RETRY_S = 10.0
-MAX_FIELDS = 500  # per process, which could have a settings object for each of many tenants
+# The maximum number of fields that one process publishes. A program might create a settings object for every tenant.
+MAX_FIELDS = 500
 MAX_TEXT = 200
 
 listed: PerProcess[set[object]] = PerProcess(set)
@@ -71,7 +71,8 @@ class Field(NamedTuple):
     def _as_json(self) -> dict[str, object]:
         """Return the attributes for JSON, without `is_secret` if it is false.
 
-        This keeps an ordinary field's note the same as in release 01a181e4, whose processes would otherwise replace it.
+        Omitting it keeps the note identical to what the older version 01a181e4 writes. Otherwise processes on that
+        version would keep overwriting the note.
         """
         return {name: value for name, value in self._asdict().items() if value is not False}
 
@@ -81,7 +82,7 @@ def cut(text: str) -> str:
 
 
 def field_of(held: Held) -> Field | None:
-    """Decode the field that a notice describes. Returns None for a malformed note, which any client can write."""
+    """Decode the field that a notice describes. Returns None if the note, which is untrusted, is malformed."""
     try:
         fields = json.loads(held.remark)
         default = None if fields["default"] is None else str(fields["default"])
@@ -107,7 +108,7 @@ async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Fiel
         while True:
             try:
                 await review(backend, prefix, notes)
-            except TenureError as error:  # for example, release 3757888 does not support notes
+            except TenureError as error:  # for example, the older version 3757888 does not support notes
                 await asyncio.sleep(RETRY_S if error.retryable else max(REVIEW_S, backend.traits.poll_interval_s))
             else:
                 await asyncio.sleep(max(REVIEW_S, backend.traits.poll_interval_s))
@@ -124,7 +125,8 @@ async def review(backend: Backend, prefix: bytes, notes: Mapping[bytes, bytes]) 
     ttl_s = max(TTL_S, 5 * backend.traits.poll_interval_s)
     for name, note in notes.items():
         held = notices.get(name)
-        if held is not None and held.remark.encode() != note[1:]:  # a renewal would keep the former note
+        # Renewing a lock does not update its note, so release the lock and take it again.
+        if held is not None and held.remark.encode() != note[1:]:
             await backend.send_async(notice_request(locks.GIVE_BACK, name), None)
             held = None
         if held is None or held.left_s < ttl_s / 2:

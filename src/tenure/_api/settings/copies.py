@@ -1,7 +1,8 @@
 """Copies a settings instance's mutable values for each reader, so that one request cannot affect the next.
 
-An instance is examined once. Each later copy then visits only what is mutable, and a flat list or set costs one call.
-Containers, dataclasses and pydantic models are copied. Other objects, such as a lock that a model has made, are shared.
+Each instance is analysed once, so that copying only has to visit its mutable parts. A flat list or set is copied in a
+single call. Containers, dataclasses and pydantic models are copied. Other objects, such as a lock created by the model,
+are shared.
 
 A *copier* is a function that copies one particular value. An immutable value needs none.
 
@@ -32,7 +33,7 @@ PYDANTIC_SLOTS = ("__pydantic_extra__", "__pydantic_private__")
 
 
 def copiers_of(instance: object) -> Copiers:
-    """Examine an instance, and return the copier of each value in it, by the value's id."""
+    """Analyse an instance, and return the copiers for the values that it contains, keyed by `id(value)`."""
     search = Search()
     search.copier_of(instance, 0)
     if hasattr(instance, "__dict__"):

@@ -58,7 +58,7 @@ class DeferredFeed:
 
     @property
     def here(self) -> Mark:
-        """`here[0]` is true if a task keeps the settings current in this process, and false until the store opens."""
+        """A flag whose first item is true if the store is open and a task in this process is updating the settings."""
         return NOWHERE if self._live is None else self._live.here
 
     @property
@@ -76,7 +76,7 @@ class DeferredFeed:
         return self._feed().is_current()
 
     def errors(self) -> dict[str, str]:
-        """Open the store if necessary, and return why stored values were rejected, by field name."""
+        """Open the store if necessary, and return the validation error for each invalid field."""
         return self._feed().errors()
 
     def wait(self, limit_s: float) -> bool:

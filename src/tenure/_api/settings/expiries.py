@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Expiries"]
 
-GRACE_S = 0.3  # without a backlog, the removal is reported within this time, and no read is needed
+# How long to wait after a key expires before rereading it. The watch normally reports the removal within this time.
+GRACE_S = 0.3
 MAX_AT_ONCE = 256  # limits concurrent TTL requests, which share a connection with settings reads
 
 
@@ -49,7 +50,7 @@ class Expiries:
         return bool(self._answers)
 
     def review(self, shown: Set[bytes], changed: Set[bytes]) -> bool:
-        """Look up any TTLs that may have changed. Returns whether one of the keys in `shown` may have expired.
+        """Look up any TTLs that may have changed. Returns whether any key in use (`shown`) may have expired.
 
         If a TTL request has failed, this raises its error.
         """

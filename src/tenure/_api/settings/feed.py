@@ -1,6 +1,6 @@
 """`Feed`: the status and the callbacks of a settings object (see `store.settings`).
 
-These are not attributes of the settings object itself, which has only the attributes of the user's model.
+These are kept in a separate object, so that the settings object has only the attributes of the user's model.
 """
 
 from __future__ import annotations
@@ -72,8 +72,9 @@ class Feed:
     def on_change(self, callback: C) -> C:
         """Register a function to be called whenever the settings change.
 
-        Callbacks run one at a time in a separate thread. Changes that arrive while they run are merged into one. A
-        coroutine function runs on the event loop from which it was registered, or on a new one if there is none.
+        Callbacks run one at a time in a separate thread. Changes that arrive while a callback is running are reported
+        together in the next call. A coroutine function runs on the event loop from which it was registered, or on a new
+        one if there is none.
 
         Args:
             callback: called as `callback(before, after)`, with two instances of the model.
@@ -119,7 +120,7 @@ def call_back(
 
 
 def feed_of(settings: object) -> Feed:
-    """Return a settings object's `Feed`, which reports its changes and whether it is up to date.
+    """Return the `Feed` of a settings object, for checking that it is up to date or registering change callbacks.
 
     Args:
         settings: an object returned by `store.settings`.

@@ -1,8 +1,8 @@
 """Lets a process read its own writes from its settings objects (see `store.settings`).
 
-A *settings object* has fields that mirror the keys below a prefix. A write to such a key returns only once the object
-shows the new value. The writer waits, so that reading a field never has to. If there are no settings objects, the only
-cost to a write is checking that `followers` is empty.
+A *settings object* has fields that mirror the keys under a prefix. A write to one of those keys waits briefly for the
+object to reflect the new value, so that readers never have to wait. If there are no settings objects, the only cost to
+a write is checking that `followers` is empty.
 """
 
 from __future__ import annotations
@@ -33,7 +33,8 @@ class Follower(Protocol):
     async def refresh_async(self, limit_s: float) -> bool: ...
 
 
-followers: dict[bytes, set[Follower]] = {}  # by prefix; shared by all stores, since two can reach the same group
+# Keyed by prefix. All stores share this registry, since two stores can be connected to the same group.
+followers: dict[bytes, set[Follower]] = {}
 lengths: set[int] = set()  # the lengths of the registered prefixes
 
 

@@ -13,7 +13,7 @@ MAX_BYTES = 256
 
 @lru_cache(maxsize=4)
 def coarsened(prefixes: frozenset[bytes]) -> list[bytes]:
-    """Return at most `MAX_PREFIXES` sorted prefixes that match all keys that `prefixes` match, and perhaps more.
+    """Return at most `MAX_PREFIXES` sorted prefixes that cover all of `prefixes`, and possibly other keys.
 
     No returned prefix begins with another.
     """

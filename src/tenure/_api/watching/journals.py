@@ -8,9 +8,10 @@ With `shared=True`, one process runs the member on behalf of the others. If a di
 is replaced. This code runs only on tenure's background thread, or on a helper thread while the background thread is
 idle.
 
-A cursor beyond the store's version is rejected: it refers to different data, such as from before a restore, and the
-watcher would miss every change until the store caught up. A lagging replica looks the same, so the cursor is only
-rejected once the replica reflects every acknowledged write. Without a replica, the leader checks the cursor.
+A cursor that is ahead of the store's version is rejected. Such a cursor comes from different data, for example from
+before a restore, and the watcher would miss every change until the store reached that version. A valid cursor can also
+be ahead of a lagging replica, so the check waits until the replica reflects every acknowledged write. Without a
+replica, the leader checks the cursor.
 """
 
 from __future__ import annotations
@@ -63,8 +64,8 @@ class JournalSleep:
     async def wait(self, reader: ChangeReader, hand_out: Callable[[ChangePage], bool]) -> None:
         """Wait until `reader.next` may have a result. Pages that arrive during the wait are passed to `hand_out`.
 
-        Without a replica, this returns at once. `hand_out` returns whether the page had a watched key, and must not use
-        the event loop.
+        Returns immediately if there is no replica. `hand_out` must return whether the page contained a watched key, and
+        must not use the event loop.
         """
         if reader.interest is None:
             return
@@ -197,7 +198,8 @@ class ChangeReader:
     def _from_replica(self) -> ChangePage | None:
         """Return the next page from the replica's journal, or None without a replica.
 
-        A replaced replica's journal is read to its end first, since the new journal may begin later.
+        If the replica has been replaced, finish reading the old journal first, since the new one may not go back far
+        enough.
         """
         page = None if self._watcher is None else self._read(self._watcher)
         if page is not None:
@@ -243,7 +245,8 @@ class ChangeReader:
     def _read(self, watcher: Watcher) -> ChangePage:
         assert self._view is not None
         if (interest := self.interest) is not None:
-            self.round = interest.round  # read first, so `version` includes every change that this round counts
+            # Read the signal count first, so that `version` covers every change signalled so far.
+            self.round = interest.round
         version = watching.journal_version(self._view)
         try:
             entries = watcher.take(PAGE)

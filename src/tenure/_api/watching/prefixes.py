@@ -1,7 +1,7 @@
 """`WatchedPrefixes`: the key prefixes whose changes one `ChangeReader` asks for. Background thread only.
 
-Adding or removing a prefix takes constant time. To that end, the range around the prefixes never shrinks, and the
-leader may be asked for prefixes that were removed. The only effect is that a batch of changes may include other keys.
+To keep adding and removing prefixes constant-time, the key range that encloses them never shrinks, and requests to the
+leader may still include removed prefixes. As a result, a batch of changes may contain keys that nobody is watching.
 
 A *replica* is a copy of the store in this machine's memory, which a Raft member keeps up to date. An *interest*
 registers the prefixes with that member, which then wakes this process when one of their keys changes.

@@ -1,1 +1,1 @@
-"""One module for each command of `manage.py`."""
+"""tenure's `manage.py` commands."""
