@@ -25,7 +25,7 @@ __all__ = ["CacheLock"]
 
 RENEWED_TTL_S = 10.0
 STEP_S = 0.5
-NOT_HELD = "this lock object is not held: it was not acquired, or its `timeout` has passed"
+NOT_HELD = "this lock object is not held: it was never acquired, was already released, or has expired"
 
 
 class CacheLock:

@@ -69,7 +69,7 @@ def warnings_of(found: tuple[str, MemberArguments] | None, subject: str) -> list
 
     warnings = []
     if not Path(found[0]).is_absolute():
-        message = f"{subject} has the relative directory {found[0]}, which depends on where a command is run."
+        message = f"{subject} uses the relative path {found[0]}, so its location depends on the working directory."
         warnings.append(
             checks.Warning(message, hint='Use an absolute path, such as BASE_DIR / "data".', id="tenure.W001")
         )
@@ -86,7 +86,7 @@ def check_store(**_: object) -> list[Any]:
         return []
     if None in opened and is_testing():
         hint = "Use the store only inside tests, or call tenure.testing.sandbox() before django.setup()."
-        return [checks.Error("Tests would change the real store, which is already open.", hint, id="tenure.E004")]
+        return [checks.Error("Tests would modify the real store, which is already open.", hint, id="tenure.E004")]
     with doubts.collected() as messages:
         try:
             problems = warnings_of(member(project_value(), options()), "The store")

@@ -38,7 +38,7 @@ def test_skipped_runs_are_logged_and_shown(connect, caplog, catch_up):
     store.every(timedelta(days=10_000), name=name, catch_up=catch_up)(lambda: None)
     wait_until(lambda: is_shown(store, "runs_missed", name) and "has skipped runs" in caplog.text)
     following = "2024-10-04" if catch_up else "2052-02-20"
-    assert f"due at or after 1997-05-19 00:00:00+00:00 and before {following}" in caplog.text
+    assert f"runs from 1997-05-19 00:00:00+00:00 up to but not including {following}" in caplog.text
 
 
 def test_a_run_that_is_caught_up_is_not_reported(connect, caplog):

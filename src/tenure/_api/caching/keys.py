@@ -158,7 +158,7 @@ class Keys:
             names = [name]
         elif not inspect.isfunction(function) or function.__name__ == "<lambda>":
             raise refuse(
-                "name", "must be specified for a lambda, a bound method or another callable without its own name"
+                "name", "must be specified for a lambda, a bound method or any other callable without a unique name"
             )
         elif is_anonymous_wrapper(function):
             raise refuse(
@@ -187,7 +187,7 @@ class Keys:
                 self._check_omissions(arguments)
             return key_of(self.prefixes[0], [self._form(name, value, "unique") for name, value in arguments.items()])
         except Ambiguous as error:
-            warn_once("a call of %s is not cached, since it could get another call's result: %s", self.name, str(error))
+            warn_once("a call to %s is not cached, because its cache key would be ambiguous: %s", self.name, str(error))
             return None
 
     def _check_omissions(self, arguments: dict[str, object]) -> None:

@@ -36,7 +36,7 @@ PROBE_TIMEOUT_S = 2.0
 PROBE_PAUSE_S = 0.25
 UNPROBED_SKIP_S = 5.0  # how long to skip calls if no thread can run probes, as in uWSGI without threads
 PROBE_KEY = b"tenure:cached:probe"
-SKIPPED = "the store has stopped answering, so the call was not sent: try again later"
+SKIPPED = "the request was not sent because the store is not responding: try again later"
 
 warned: set[tuple[object, ...]] = set()
 

@@ -27,8 +27,7 @@ OTHER_VALUES = (
     "captured values: pass these values as arguments, or give each closure its own `name`"
 )
 OTHER_LINE = (
-    "%s on line %d is not cached, since it would share results with the same-named function on line %d: rename it, "
-    "or give it a `name`"
+    "%s on line %d is not cached, because the function on line %d has the same name: rename it, or give it a `name`"
 )
 
 Scope = tuple[str, ...]

@@ -28,15 +28,13 @@ TOO_EARLY = (
     "the store's feature level does not support revocation yet: upgrade all members and wait for "
     "`upgrade_trial_s` to elapse. With PostgreSQL, upgrade all instances and run `tenure postgresql upgrade`"
 )
-NO_FORCE = (
-    "the leader is running a release that cannot free a lock by force: upgrade all members, or revoke without force"
-)
+NO_FORCE = "the leader is running a version that does not support `force`: upgrade all members, or revoke without force"
 
 
 def check_arguments(token: object, force: object) -> None:
     """Raise `InvalidArgument` unless `token` is an integer in the range of fencing tokens, and `force` a boolean."""
     if isinstance(token, bool) or not isinstance(token, int) or not 0 <= token <= MAX_TOKEN:
-        raise refuse("token", f"expected a holder's token, not {token!r}")
+        raise refuse("token", f"expected the holder's integer token, not {token!r}")
     if not isinstance(force, bool):
         raise refuse("force", f"expected True or False, not {force!r}")
 

@@ -342,7 +342,7 @@ class Waitlist:
             self._check_at(ends_at, waiter)
         else:
             self._dismiss(waiter)
-            waiter.answer(Timeout(f"the group did not answer in time, so no permit for {waiter.terms} is held"))
+            waiter.answer(Timeout(f"the group did not answer in time, so {waiter.terms} was not acquired"))
 
 
 async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:

@@ -59,7 +59,7 @@ class Reports:
         if skipped is not None:
             first, following = (date_of(due_ms, self._plan.zone) for due_ms in skipped)
             cause = "no process could start them in time, or an earlier run took too long"
-            self._missed(f"has skipped runs due at or after {first} and before {following}: {cause}")
+            self._missed(f"has skipped runs from {first} up to but not including {following}: {cause}")
             asyncio.get_running_loop().call_later(QUIET_S, self._log_skipped)
 
     def waiting(self, due_ms: int, waited_ms: int) -> None:

@@ -66,7 +66,7 @@ def zone_of(tz: str | tzinfo) -> tzinfo:
     except (ZoneInfoNotFoundError, ValueError, TypeError, OSError):
         raise InvalidArgument(
             f'tz: unknown time zone {tz!r}: use a name like "Europe/Berlin". '
-            "A machine without time zone data needs `pip install tzdata`",
+            "If this machine has no time zone database, run `pip install tzdata`",
             field="tz",
         ) from None
 
@@ -113,7 +113,7 @@ def timetable_of(every: object, zone: tzinfo) -> Timetable:
             next_by_cron(every, zone, 0)  # validate now, rather than in the background
             return partial(next_by_cron, every, zone)
     raise InvalidArgument(
-        f'every: expected a time like "03:00", an interval, a cron line of five fields, or one of {", ".join(NAMED)}, '
+        f'every: expected a time like "03:00", an interval, a 5-field cron expression, or one of {", ".join(NAMED)}, '
         f"not {every!r}",
         field="every",
     )
@@ -152,15 +152,17 @@ def next_by_cron(line: str, zone: tzinfo, after: int) -> int:
     try:
         from cronsim import CronSim, CronSimError
     except ModuleNotFoundError:
-        raise InvalidArgument("every: cron lines need the `cron` extra: pip install cronsim", field="every") from None
+        raise InvalidArgument(
+            "every: cron expressions require the `cron` extra: pip install cronsim", field="every"
+        ) from None
     try:
         for date in CronSim(line, date_of(after, zone)):
             # When the clocks go back, a later time of day can be an earlier instant.
             if instant_of(date) > after:
                 return instant_of(date)
     except CronSimError as error:
-        raise InvalidArgument(f"every: {line!r} is not a valid cron line: {error}", field="every") from None
-    raise InvalidArgument(f"every: no date matches the cron line {line!r}", field="every")
+        raise InvalidArgument(f"every: {line!r} is not a valid cron expression: {error}", field="every") from None
+    raise InvalidArgument(f"every: no date matches the cron expression {line!r}", field="every")
 
 
 def latest_due(timetable: Timetable, after: int, now: int) -> int | None:

@@ -50,7 +50,7 @@ def run_schedules(declare: Callable[[], object], names: Collection[str], echo: C
     echo(f"Running the schedules {listed(chosen)}. Stop with Ctrl-C or SIGTERM.")
     while not stopping.wait(CHECK_S):
         if not in_use:
-            raise Closed("the program has closed its store, so no schedule can run: leave the store open")
+            raise Closed("cannot run schedules because the application has closed its store")
     echo("Waiting for the runs in progress. A second signal stops them immediately.")
     for_all(Services.stop_schedules)  # stop all stores' schedules before waiting, which can take a long time
     for_all(lambda services: services.finish_runs(math.inf))

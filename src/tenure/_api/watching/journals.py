@@ -41,7 +41,7 @@ BEYOND = (
     "this position is beyond the store's version, possibly because the store was restored: take a snapshot, "
     "and watch from its version"
 )
-FORGOTTEN = "the requested changes are no longer kept: take a snapshot, and watch from its version"
+FORGOTTEN = "the requested changes are no longer available: take a snapshot, and watch from its version"
 PAGE = 1000
 WAIT_S = 3.0  # how long the leader keeps a query for changes open
 SLEEP_S = 0.5  # how often to check whether the member has stopped
