@@ -1,4 +1,4 @@
-"""A store whose log is a table in PostgreSQL. Comments cite the rules of docs/internals/design/0020-postgresql.md.
+"""A store that keeps its log in a PostgreSQL table. Rule numbers refer to docs/internals/design/0020-postgresql.md.
 
     PostgresStore -> InstanceBackend -> Instance -> Tables -> Session -> Connection
                                            |-> Copy: the store in memory, and its `Ledger`

@@ -48,7 +48,7 @@ def schema_of(name: str) -> str:
 class Address:
     """A store's name, and how to connect to its database. `str()` never shows the password.
 
-    The source of connections is a URL, a mapping of libpq's parameters, or a function that returns a connection.
+    `source` is a URL, a mapping of libpq parameters, or a function that returns a connection.
 
     Attributes:
         parameters: libpq's connection parameters, or None if a function opens the connections.
@@ -94,7 +94,7 @@ class Address:
 
     @property
     def has_several_hosts(self) -> bool:
-        """Whether another host can be tried after one was refused."""
+        """Whether the address lists more than one host."""
         return any("," in (self.parameters or {}).get(name, "") for name in HOST_LISTS)
 
     @property
@@ -103,7 +103,7 @@ class Address:
         return self.has_several_hosts and TARGET not in (self.parameters or {}) and TARGET_VARIABLE not in os.environ
 
     def begin_at(self, reached: tuple[str, str, str], *, skip: int = 0) -> None:
-        """Start the next connection attempt `skip` hosts after `reached`, a (name, numeric address, port) tuple."""
+        """Rotate the host list to start `skip` entries after `reached`, a (hostname, IP address, port) tuple."""
         lists = [(self.parameters or {}).get(name, "").split(",") for name in HOST_LISTS]
         for index in range(max(map(len, lists))):
             if all(
@@ -207,7 +207,7 @@ def parameters_of(url: str) -> dict[str, str]:
         parameters = None
     if parameters is None:
         refuse_unknown_parameter(url)
-    # With an unescaped character in the password, a part of it would appear as the host, the port or the database.
+    # An unescaped special character makes libpq parse part of the password as the host, port or database name.
     if (
         parameters is None
         or "@" in parameters.get("host", "").lstrip("@") + parameters.get("dbname", "")

@@ -19,8 +19,9 @@ if TYPE_CHECKING:
 
 __all__ = ["CLOSING_S", "ask", "ask_async", "await_first_copy", "end"]
 
-GRACE_S = 0.15  # time to wait for the row that cancels a request; a call overruns its timeout by at most 0.2 s
-OPENING_S = 3.0  # how long `open` waits without any progress
+# How long a timed-out call waits for its request to be cancelled. Calls must return within 0.2 s of their timeout.
+GRACE_S = 0.15
+OPENING_S = 3.0  # `open` stops waiting after this long without progress
 CLOSING_S = 30.0  # how long `close` waits for pending writes and a snapshot
 
 
@@ -46,8 +47,8 @@ def ask(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) ->
 async def ask_async(instance: Instance, request: bytes, limit_s: float, *, is_read: bool, leases: int = 0) -> bytes:
     """The asyncio form of `ask`.
 
-    `leases` is a bit mask over the key prefixes of the option `read_mostly`. It asks for read leases on them: the right
-    to read their keys from memory for a while, without asking PostgreSQL.
+    `leases` is a bit mask that selects the `read_mostly` key prefixes to request read leases for. While a lease is
+    valid, keys with that prefix can be read from memory without querying PostgreSQL.
     """
     notifier, helper = Notifier(), background()
     call = Call(request, notifier.notify, is_read=is_read, leases=leases)
@@ -72,7 +73,7 @@ def result_of(call: Call, instance: Instance) -> bytes:
 
 
 def await_first_copy(instance: Instance) -> None:
-    """Block until the instance has loaded its local copy of the store, has failed, or makes no more progress.
+    """Block until the instance has loaded its local copy of the store, or until loading fails or stalls.
 
     Configuration errors, such as a wrong password, are raised. Outages are not.
     """

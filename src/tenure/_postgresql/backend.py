@@ -1,8 +1,8 @@
 """`InstanceBackend`: connects the store's API to this process's `Instance`, which serves a store in PostgreSQL.
 
 The instance keeps a *copy* (replica) of the store in memory, by applying the rows of a log table. A *fence* is a read
-barrier: it waits until the copy shows every acknowledged write. A *lease* allows reading the keys of one prefix from
-the copy for a while, without that wait. Rule numbers refer to docs/internals/design/0020-postgresql.md.
+barrier: it waits until the copy reflects every acknowledged write. While a key prefix has a valid *lease*, its keys can
+be read without a fence. Rule numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ MAX_READ_PAUSE_S = 0.25  # each read runs a statement on the application's datab
 
 
 def traits_of(terms: Terms) -> Traits:
-    """Return the ways in which a store in PostgreSQL differs from a Raft group. They also apply with `shared=True`."""
+    """Describe how a PostgreSQL store behaves differently from a Raft group, with or without `shared=True`."""
     return Traits(
         max_read_pause_s=MAX_READ_PAUSE_S,
         write_pause_s=WRITE_PAUSE_S,
@@ -173,7 +173,7 @@ class InstanceBackend(Backend):
     # ----------------------------------------------------------------------------------------------------- the replica
 
     def fence(self, deadline: float | None) -> View:
-        """Wait until the copy shows every acknowledged write, and return the view that reads the copy."""
+        """Wait until the local copy reflects every acknowledged write, and return a view of it."""
         self._ask(b"", left_of(deadline), is_read=True)
         return self._locals.get().view
 
@@ -186,14 +186,14 @@ class InstanceBackend(Backend):
         await self._ask_async(b"", timeout_s, is_read=True, leases=leases)
 
     def view(self, *, leased: bool = False) -> View | None:
-        """Return the view that reads the copy, without waiting. Returns None if the store was closed.
+        """Return a view of the local copy without waiting, or None if the store is closed.
 
-        With `leased`, the result is always None, since leases here cover only prefixes and never all keys.
+        Always returns None if `leased` is true, because this backend leases key prefixes, never the whole store.
         """
         return None if leased or self._is_closed else self._local().view
 
     def watched_view(self) -> View:
-        """Return the view that reads the copy, and keep polling the database so that a watch sees new changes.
+        """Return a view of the local copy, and keep polling the database so that watchers see new changes.
 
         Raises if the store was closed, or the instance has stopped permanently.
         """
@@ -206,8 +206,8 @@ class InstanceBackend(Backend):
     def allow_all_kinds(self) -> tuple[int, int, bool]:
         """Upgrade the store, so that it allows every kind of change that this release can write (rules 24 and 28).
 
-        Returns three values: the highest kind of effect allowed before the upgrade, the highest allowed after it, and
-        whether the upgrade enabled seamless epochs.
+        Returns the highest allowed effect kind before and after the upgrade, and whether this call enabled seamless
+        epochs (see `rows.Epoch`).
         """
         instance, deadline, states = self.instance, now_s() + self._timeout_s, list[tuple[int, bool, bool]]()
         while not states or not states[-1][2]:
@@ -222,11 +222,11 @@ class InstanceMonitor(Monitor[InstanceBackend]):
     """The `Monitor` of a store in PostgreSQL: reports the status and metrics of this process's instance."""
 
     def diagnosis(self) -> str:
-        """Explain why calls go unanswered, as an error message suffix. Empty if this process has no instance yet."""
+        """Return an error message suffix that explains timeouts, or "" if this process has no instance yet."""
         return "" if (local := self.backend._locals.if_made()) is None else local.instance.diagnosis()
 
     def overview(self) -> Overview:
-        """Return the instance's status for the admin page. May wait briefly for the size of the tables."""
+        """Return the instance's status for the admin page. May block briefly while the tables are measured."""
         return report.overview_of(self.backend._locals.get().instance)
 
     def metrics(self) -> Sequence[Metric]:

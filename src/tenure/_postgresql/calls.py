@@ -1,8 +1,8 @@
-"""`Call`: one caller's pending request to a PostgreSQL store. `Calls`: the queue of this process's pending calls.
+"""Pending requests to a PostgreSQL store (`Call`), and the queue that holds them (`Calls`).
 
-The process's *instance* (`Instance`) serves calls on the background thread, one SQL *statement* at a time. It answers a
-write by appending a *row* to the log table, and a read from its local copy. A *fence* is a call that only waits until
-that copy is up to date. Rule numbers refer to docs/internals/design/0020-postgresql.md.
+The process's `Instance` serves calls on the background thread, one SQL statement at a time. Writes append a row to the
+log table, and reads use the local copy of the store. A *fence* is a call that only waits until that copy is up to date.
+Rule numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -60,13 +60,12 @@ class Call:
 
     Attributes:
         request: the encoded request; empty for a fence.
-        is_read: whether the request is read-only. A read needs no row unless it encounters an expired key.
-        leases: a bit mask of the key prefixes (option `read_mostly`) for which the caller wants read leases: the right
-            to read their keys from memory for a while.
+        is_read: whether the request is read-only. A read appends a row only if it encounters an expired key.
+        leases: a bit mask that selects the `read_mostly` key prefixes to request read leases for.
         outcome: the store's answer, or the error; None while the call is pending.
         is_fenced: whether a statement sent after the call began has fetched the log up to its end.
-        is_in_doubt: whether a row that this instance will never see may have answered the request.
-        due_at: when the call needs the next statement.
+        is_in_doubt: whether the request may have been executed in a part of the log that is no longer available.
+        due_at: when the next statement should be sent for this call.
         forsaken_at: when the caller stopped waiting.
     """
 
@@ -103,12 +102,12 @@ class Call:
         return self._decision.setdefault(None, SENT) is SENT
 
     def mark_unsent(self) -> None:
-        """Undo `mark_sent`, because the only statement that carried the request did not store it."""
+        """Undo `mark_sent` after the first attempt to send the request left no trace in the database."""
         self._decision.clear()
 
     @property
     def is_sent(self) -> bool:
-        """Whether the request may have reached the database, so that only a row can answer it (rule 6)."""
+        """Whether the request may have reached the database. If so, its outcome must come from the log (rule 6)."""
         return self._decision.get(None) is SENT
 
     @property
@@ -166,7 +165,7 @@ class Calls:
         call.end(outcome)
 
     def answer(self, call: Call, answer: Answer) -> None:
-        """End a call with the answer's value, or with the error for the answer's status."""
+        """Complete a call with the answer's value, or with an error if the request failed."""
         self.end(call, answer.value if answer.status == Status.DONE else call.error_for(answer.status))
 
     def forsake(self, call: Call) -> None:
@@ -179,10 +178,10 @@ class Calls:
             self.end(call, call.late(""))
 
     def front(self) -> tuple[list[Call], float]:
-        """Return the batch of writes for the next row, and the earliest time at which a call needs a statement.
+        """Return the batch of writes for the next row, and the time at which the next statement is due.
 
-        The batch includes only the first waiter for each lock. Abandoned calls that cannot or need not be cancelled are
-        failed here.
+        The batch includes only the first waiter for each lock. As a side effect, this drops abandoned calls that were
+        never sent, or that could not be cancelled within `FORSAKEN_S`.
         """
         now, due_at = now_s(), 0.0 if self.reads else math.inf
         chosen: list[Call] = []

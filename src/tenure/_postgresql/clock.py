@@ -1,9 +1,9 @@
 """`GroupTime`: estimates the store's shared time from PostgreSQL's clock readings. It errs on the low side.
 
-The *group's time* is the clock that all processes of the store share for TTLs. It is the database's clock minus a
-*skew*, which absorbs that clock's jumps. Each row of the log records both. The database refuses a row whose time lags
-by more than the *slack*. The *lease clock* is this machine's monotonic clock. See rules 8 to 10 of
-docs/internals/design/0020-postgresql.md.
+All processes of a store measure TTLs in *group time*, which is the database's clock minus a *skew*. The skew is
+adjusted to cancel out jumps of that clock. Each log row records its group time and skew, and the database rejects the
+row if its timestamp is too old. The permitted age is called the *slack*. The *lease clock* is this machine's monotonic
+clock. See rules 8 to 10 of docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ DRIFT = 1 / 8  # the fraction by which a lease clock may run fast or slow
 SLACK_MS, MAX_SLACK_MS = 250, 5000
 STEP_MS = 250  # smaller jumps of the database's clock go undetected
 RECENT_MS = 1000  # over longer intervals, lease clock drift could hide a jump
-BLURRED_MS = 100  # a reply this much slower than usual is too imprecise as a clock reading
+BLURRED_MS = 100  # a clock reading is discarded if the reply took this much longer than usual
 BYTES_PER_MS = 2000  # a large row gets extra slack for its transfer time
 CAUTION = 0.999  # keeps a slightly fast local clock from timestamping a row ahead of the database
 
@@ -46,7 +46,7 @@ def now() -> Instant:
 
 
 class GroupTime:
-    """One process's estimate of the database's clock and the group's time.
+    """One process's estimate of the database's clock and of group time.
 
     Attributes:
         skew_ms: the skew to record in this process's next row.
@@ -86,7 +86,7 @@ class GroupTime:
             if step_ms > RECENT_MS:
                 text = "the database's clock jumped %.1f s ahead relative to this machine's; TTLs ignore the jump"
                 problems.log(logger, logging.WARNING, text, step_ms / 1000)
-        self.skew_ms = min(self.skew_ms, clock_ms - last.time_ms)  # the group's time never goes back
+        self.skew_ms = min(self.skew_ms, clock_ms - last.time_ms)  # group time must never go backwards
         self._clock_ms, self._arrived, self.is_known = clock_ms, arrived, True
         self.asked_ns = sent.lease_ns
 
@@ -106,7 +106,7 @@ class GroupTime:
         return STEP_MS + 2 * self._travel_ms()
 
     def clock_ms(self) -> int:
-        """Estimate the database's clock now."""
+        """Estimate the current time on the database's clock."""
         passed_ns = min(now_ns() - self._arrived.lease_ns, time.time_ns() - self._arrived.wall_ns)
         return self._clock_ms + int(max(0, passed_ns) * CAUTION) // 1_000_000
 
@@ -117,11 +117,11 @@ class GroupTime:
 
     @property
     def ahead_of_lease_ns(self) -> int:
-        """The group's time minus the lease clock, in nanoseconds."""
+        """Group time minus the lease clock, in nanoseconds."""
         return (self._clock_ms - self.skew_ms) * 1_000_000 - self._arrived.lease_ns
 
     def slack_ms(self, size: int) -> int:
-        """Return how far a row's time may lag the database's clock, if its requests have `size` bytes."""
+        """Return how far a row's timestamp may lag the database's clock, given `size` bytes of requests."""
         usual_ms = min((SLACK_MS + self._travel_ms()) << self._doublings, MAX_SLACK_MS)
         return usual_ms + self._queued_ms + size // BYTES_PER_MS
 

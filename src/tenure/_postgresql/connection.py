@@ -36,7 +36,7 @@ class Connection:
     Attributes:
         made_at: the `now_s` time at which the connection was opened.
         reached: the server's name, numeric address and port.
-        is_open: False once the connection is closed, including by the server between statements.
+        is_open: False once the connection is closed, even if the server closed it while it was idle.
     """
 
     def __init__(self, connection: psycopg.Connection[Any]) -> None:

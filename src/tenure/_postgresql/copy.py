@@ -1,10 +1,11 @@
 """`Copy`: this process's in-memory copy of the store, built by applying the rows of the log. No I/O.
 
-Readers always use the same state machine. Its *version*, a number that grows with each write, never goes back. If the
-database has lost rows that readers have seen, its log is loaded into a second machine. Readers get that state once a
-new *epoch* (a row that marks a change of server) has raised its version above all that they have seen (rule 20). A
-*driver* is the object that applies rows to a state machine. A *read lease* is the right to read a key prefix from
-memory for a while. Rule numbers refer to docs/internals/design/0020-postgresql.md.
+Readers always use the same state machine, whose version must never decrease. So if the database loses rows that readers
+have already seen, the surviving log is loaded into a second state machine. That state is copied to the readers' machine
+only after a new epoch has raised its version above any that they have seen (rule 20).
+
+An epoch starts with a row that records a change of server. A `Driver` applies rows to a state machine. Rule numbers
+refer to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -47,12 +48,12 @@ class Copy:
         self.ledger: Ledger | None = None
         self.left: Ledger | None = None
         self.leases = Leases(prefixes)
-        self._was_cut = False  # the log was only trimmed, so `left` is merely behind
+        self._was_cut = False  # whether the last `drop` was caused by log trimming rather than data loss
         self._answered: collections.OrderedDict[int, int] = collections.OrderedDict()  # request id -> row number
-        self._seen_after = 0  # every answer in the rows after this one is in `_answered`
+        self._seen_after = 0  # `_answered` is complete for all rows after this row number
 
     async def load(self, number: int, row_hash: bytes, summary: bytes, pieces: AsyncIterable[bytes] | None) -> None:
-        """Load the snapshot taken at row `number`. A new store has no `summary` (encoded ledger) and no chunks."""
+        """Load the snapshot taken at row `number`. `summary` is the encoded ledger, which is empty for a new store."""
         ledger = Ledger(number, row_hash, Row.decode(summary) if summary else Row(0, 0, 0))
         left = self.left if self._was_cut else None
         is_later = left is not None and left.epoch.is_continued_by(ledger.epoch) and left.number < number
@@ -85,7 +86,7 @@ class Copy:
         self.doubt()
 
     def resume(self) -> None:
-        """Undo `drop`, because the process has reached another server, whose log may have the copy's last row."""
+        """Undo `drop` after connecting to a different server, whose log may still contain the copy's last row."""
         if self.left is not None:
             self._begin(self.left)
             self.left, self.driver = None, self.shown
@@ -124,7 +125,7 @@ class Copy:
         )
 
     async def show(self) -> None:
-        """Let readers see the state that was reloaded after lost rows, by copying it from `driver` into `shown`."""
+        """Publish the state that was reloaded after data loss, by copying it from `driver` into `shown`."""
         loading = self.shown.loading()
         for chunk in self.driver.dump():
             loading.feed(chunk)

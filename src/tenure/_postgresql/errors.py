@@ -1,4 +1,4 @@
-"""`ServerError`: the internal error for a failure of PostgreSQL, with a message that names the cause and the remedy."""
+"""Translates PostgreSQL failures into `ServerError`, whose message gives the cause and suggests a fix."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class ServerError(Exception):
     """A connection or a statement has failed. The store's background task retries, whatever the cause.
 
     Attributes:
-        error: the public exception class for callers, if only an operator can remove the cause; None for an outage.
+        error: the exception class to raise to callers if an operator must fix the problem; None for an outage.
         state: the SQLSTATE, if the statement is known to have had no effect.
     """
 
@@ -90,7 +90,7 @@ def one_line(text: str) -> str:
 
 
 def of_connecting(text: str, state: str = "") -> ServerError:
-    """Return the error for libpq's message about a failed connection.
+    """Convert libpq's message about a failed connection attempt to a `ServerError`.
 
     The server's part of the message may be in any language, so pass its SQLSTATE as `state` if that is known.
     """
@@ -131,9 +131,9 @@ def unsupported(lack: str, state: str | None = None) -> ServerError:
 
 @contextlib.contextmanager
 def lacking_features(states: Container[str | None]) -> Iterator[None]:
-    """Report the SQLSTATEs in `states` as an unsupported server.
+    """Convert errors whose SQLSTATE is in `states` to an "unsupported server" error.
 
-    The statement must not depend on the store's schema.
+    Use this only around statements that do not depend on the store's schema.
     """
     try:
         yield
@@ -146,7 +146,7 @@ def lacking_features(states: Container[str | None]) -> Iterator[None]:
 def of_statement(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
     """Return the error for a statement that failed with the SQLSTATE `state` and the message `text`.
 
-    A pooler's errors have the class 08, and leave the statement's outcome unknown.
+    Connection poolers report errors with SQLSTATE class 08. After such an error, the statement's outcome is unknown.
     """
     detail, known_state = one_line(text), state if is_rolled_back and not state.startswith("08") else None
     if state == "53100":

@@ -1,4 +1,4 @@
-"""`Installer`: checks that a connection leads to a complete store on a primary, and creates or upgrades the schema.
+"""`Installer`: checks that the server is a primary with a complete store, and creates or upgrades the schema.
 
 See rule 23 of docs/internals/design/0020-postgresql.md.
 """
@@ -113,13 +113,13 @@ class Installer:
         if exists and not await self._tables.is_unused():  # new rows would make a data-only restore fail
             raise ServerError(EMPTY.format(self._command))
         await self._tables.install()
-        if not (await self._tables.contents())[0]:  # only the log has rows
+        if not (await self._tables.contents())[0]:  # the log has rows, but there is no snapshot
             raise ServerError(EMPTY.format(self._command))
         problems.log(logger, logging.WARNING, CREATED, self._address, self._address.schema)
         return await self._tables.inspect()
 
     async def _add_marker(self) -> None:
-        """Try to add the marker: a row by which tenure later detects that the tables were restored from a dump.
+        """Try to add the marker row, which lets tenure detect later that the tables were restored from a dump.
 
         The store works without the marker, so server errors such as a full disk are ignored.
         """

@@ -1,10 +1,11 @@
 """`Instance`: one process's copy of a PostgreSQL store, and the task that serves its calls, one statement at a time.
 
-A *call* is one caller's pending request. The store's log is a table. Each SQL statement fetches the rows that the copy
-lacks, and may *offer* the next row: it tries to append the row, and the first process to commit wins. *Maintenance* is
-writing snapshots and trimming the log. An *epoch* is the run of rows written on one server between restarts or
-failovers. The task exists only while there are calls or a connection, and an instance without calls sends nothing. Rule
-numbers refer to docs/internals/design/0020-postgresql.md.
+The store's log is a table. Each SQL statement fetches the rows that the copy is missing, and may also try to append the
+next row (an *offer*). If several processes try, the first to commit wins. Between statements, the task writes snapshots
+and trims the log. It runs only while there are pending calls or an open connection, and an idle instance sends nothing.
+
+An *epoch* is the sequence of rows written on one server between restarts or failovers. Rule numbers refer to
+docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ LEASE_WAIT = (
     "writes are delayed by 1.1 s if they are under a read_mostly prefix or the database server has just changed: "
     "use a timeout of 2 s or more"
 )
-REMEMBERED_S = 1.0  # for this long, timeouts cite the last error even though statements succeed again
+REMEMBERED_S = 1.0  # timeout messages mention an error for this long, even if the server has recovered
 
 
 class Terms(NamedTuple):
@@ -76,14 +77,14 @@ class Terms(NamedTuple):
 
 
 class Instance:
-    """Serves one process's calls to a store. Background thread only, except `check`, `diagnosis` and attributes.
+    """Serves one process's calls to a store. Other threads may only use `check`, `diagnosis` and the attributes.
 
     Attributes:
         last_error: the most recent error, or None if the copy has caught up since.
         confirmed_at: when the copy was last known to be up to date.
         index: the log index of the state that readers see.
         counts: event counters for the metrics.
-        on_change: called after rows were applied, before any caller gets an answer from them.
+        on_change: called after new rows are applied, and before their results are returned to callers.
     """
 
     def __init__(self, terms: Terms, machine: KeyValueMachine) -> None:
@@ -104,7 +105,7 @@ class Instance:
         self.author = Author(self.copy, self.calls, self._time, self.maintenance)
         self.servers = Servers()
         self._switchover = Switchover(lambda: self.tables.move_to_writable(self._vet_successor))
-        self._lost_row: int | None = None  # a missing row; reported once the store is loaded again
+        self._lost_row: int | None = None  # the number of a row that the database lost, to report after reloading
         self._id = new_id()
         self._has_reached_end = False  # whether this connection has read to the end of the log
         self._end: Callable[[], TenureError] | None = None  # once stopped, creates the error for new calls
@@ -125,7 +126,7 @@ class Instance:
         self._wake()
 
     def forsake(self, call: Call) -> None:
-        """Record that a call's caller has given up, and wake the task to cancel the request."""
+        """Mark a call as abandoned by its caller, and wake the task to cancel the request."""
         self.calls.forsake(call)
         self._wake()
 
@@ -141,7 +142,7 @@ class Instance:
             self._wake()
 
     def diagnosis(self) -> str:
-        """Explain why calls go unanswered, as a suffix for an error message."""
+        """Return an error message suffix that explains why calls are timing out."""
         noted_at, text = self._noted_error
         if self.last_error is None and now_s() > noted_at + REMEMBERED_S:
             ledger = self.copy.ledger
@@ -317,7 +318,7 @@ class Instance:
         await check_continuation(tables, self.servers.present, self.copy.ledger)
 
     async def _leaves_read_only_server(self) -> bool:
-        """Search for a writable host if needed, and return whether the session reconnected. Call once caught up."""
+        """Switch to a writable host if needed, and return whether the session reconnected. The copy must be current."""
         session = self.tables.session
         before, is_read_only = session.connections, self.installer.is_read_only or session.has_become_read_only
         await self._switchover.follow(is_read_only=is_read_only and self.terms.address.may_choose_host)
@@ -341,7 +342,7 @@ class Instance:
     def _resume(self) -> None:
         """If the copy was dropped, restore it from the state that readers still see.
 
-        This is needed when the log that lacked the copy's last row turns out to belong to a different server.
+        The copy is dropped when its last row is missing from the log, but a different server may still have that row.
         """
         if self.copy.left is not None:
             self.copy.resume()
@@ -381,7 +382,7 @@ class Instance:
                 reply = await self.tables.exchange(ledger.number, ledger.hash, self.servers.present, self._id, offer)
         except ServerError as error:
             if offer is not None and error.state is not None:
-                if offer.row is not None and offer.row.epoch is not None:  # all writes wait for that row
+                if offer.row is not None and offer.row.epoch is not None:  # no write can proceed without the new epoch
                     unsent = [call for call in writes.values() if not call.is_sent]
                 self._note_refusal(error, unsent)
             raise

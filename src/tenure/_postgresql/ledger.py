@@ -1,8 +1,7 @@
-"""`Ledger`: the metadata that the log's rows accumulate, apart from keys and values.
+"""`Ledger`: the store's metadata, which is derived from the rows of the log table.
 
-The log is a table in PostgreSQL. A key prefix is *leased* while processes may read its keys from memory, and a writer
-must wait for those leases to run out. All processes that have applied the same rows have equal ledgers. Rule numbers
-refer to docs/internals/design/0020-postgresql.md.
+All processes that have applied the same rows have identical ledgers. See `leases.py` for leased and closing prefixes.
+Rule numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -13,18 +12,18 @@ __all__ = ["Ledger"]
 
 
 class Ledger:
-    """The log's metadata as of the last applied row. A ledger starts from the one stored with a snapshot.
+    """The store's metadata as of the last applied row. It is initialized from the summary saved with a snapshot.
 
     Attributes:
         number: the last row's number.
         hash: the last row's hash.
         last: the last row.
-        kinds: the highest kind of effect (change to the store) that may be written (rule 24).
-        allows_seamless: whether an instance may ask for a seamless epoch (rule 28).
+        kinds: the highest effect type code that rows may contain (rule 24).
+        allows_seamless: whether seamless epochs are enabled; see `Epoch.continues` and rule 28.
         prefixes: the key prefixes that are leased to readers, or whose leases are running out.
-        seen_ms: for each closing prefix, the time from which writers may count their wait for its leases (rule 15).
-        unsaved_bytes: the size of the rows since the last attempt to write a snapshot.
-        attempt: the row number and time of that attempt, until a process has checked its success.
+        seen_ms: for each closing prefix, when the wait for its leases to expire began (rule 15).
+        unsaved_bytes: the total size of the rows appended since the last attempt to write a snapshot.
+        attempt: the row number and time of that attempt, or None once a process has started to verify it.
     """
 
     def __init__(self, number: int, row_hash: bytes, summary: Row) -> None:
@@ -57,7 +56,7 @@ class Ledger:
             self.attempt = None
 
     def summary(self) -> Row:
-        """Return the ledger as a single row, which is stored with a snapshot and from which `Ledger` can start."""
+        """Summarize the ledger as a single row, which is saved with a snapshot so that the ledger can be rebuilt."""
         last = self.last
         return Row(
             last.time_ms, last.skew_ms, last.ahead_ms, prefixes=dict(self.prefixes), epoch=self.epoch, kinds=self.kinds,

@@ -35,7 +35,7 @@ new_poll = unpatched("select", "poll")
 
 
 def diagnose(text: str, parameters: Mapping[str, Any], limit_s: float) -> ServerError:
-    """Repeat a failed login to learn its SQLSTATE, and return the error for its message `text`.
+    """Repeat a failed login to get its SQLSTATE, and return the matching error. `text` is the original message.
 
     This blocks for up to about `limit_s` seconds.
     """

@@ -1,8 +1,8 @@
 """`Maintenance`: writes snapshots, trims the log, and deletes expired posts.
 
-The log is a table. A *post* is a pending request that a process has stored for any process to execute. Maintenance
-sends one SQL statement at a time, between the callers' statements. A process announces a snapshot in a row of the log
-(an *attempt*), and another process later checks that it exists. See rule 22 of
+A *post* is a pending request that is stored in the database so that any process can execute it. Maintenance sends one
+SQL statement at a time, interleaved with the application's requests. Before writing a snapshot, a process announces the
+*attempt* in a log row, so that another process can check later whether it succeeded. See rule 22 of
 docs/internals/design/0020-postgresql.md.
 """
 
@@ -35,14 +35,14 @@ logger = get_logger("tenure.postgresql")
 SNAPSHOT_BYTES = 2 << 20  # a snapshot is due after this many bytes of rows, or the store's size if that is larger
 SWEEP_POSTS, SWEEP_S = 1000, 30.0  # a process deletes expired posts after this many posts or seconds
 MEASURE_S = 10.0
-ENDED_MS = 1000  # only posts that expired this long ago are swept; an append may still be deleting later ones
+ENDED_MS = 1000  # sweeps skip posts that expired more recently than this, since an append may be deleting them
 
 
 class Maintenance:
     """A queue of maintenance tasks, each of which is safe to abandon at any point. Background thread only.
 
     Attributes:
-        is_snapshot_missing: whether this process has found that the last attempt left no snapshot.
+        is_snapshot_missing: whether this process has found that the last announced snapshot does not exist.
         snapshots: the number of snapshots that this process has written.
         size: the log's row count and the total size of the tables in bytes, or None until measured.
     """
@@ -57,15 +57,16 @@ class Maintenance:
         self._saving: AsyncIterator[None] | None = None
         self._posts = 0  # since the last sweep
         self._swept_at = -SWEEP_S
-        self._swept_ms = 0  # lets a sweep skip dead rows that a long transaction keeps from being vacuumed
+        # Each sweep starts where the last one ended. This avoids rescanning deleted rows that cannot be vacuumed yet.
+        self._swept_ms = 0
 
     @property
     def is_busy(self) -> bool:
-        """Whether `step` has work."""
+        """Whether any maintenance task is queued."""
         return bool(self._tasks)
 
     def attempt_for(self, ledger: Ledger, driver: Driver, now_ms: int) -> bool | None:
-        """Return what the next row announces: True to write a snapshot, False to check the last attempt, or None."""
+        """Return the next row's `attempt`: True to write a snapshot, False to verify the last one, None for neither."""
         if self._saving in self._tasks:
             return None
         if self.is_snapshot_missing or ledger.unsaved_bytes > max(SNAPSHOT_BYTES, driver.bytes_in_use):

@@ -8,7 +8,7 @@ __all__ = ["Nap"]
 
 
 class Nap:
-    """A wait with a timeout. It reuses its timer, since a timer per wait would cost as much as a statement."""
+    """An interruptible sleep. The timer is reused, because creating one costs as much as sending an SQL statement."""
 
     def __init__(self) -> None:
         self._future: asyncio.Future[bool] | None = None

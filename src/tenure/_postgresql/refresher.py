@@ -1,8 +1,7 @@
 """`Refresher`: polls PostgreSQL in the background, to keep the local copy as fresh as recent reads require.
 
-Reads record two needs in a shared object (`CopyCell`): their `max_age`, which is how stale the copy may be, and the key
-prefixes that they want *leases* for. A lease is the right to read a prefix from memory for a while. Polling stops soon
-after such reads stop.
+Reads record their requirements in a shared `CopyCell`: how stale the copy may be (`max_age`), and which key prefixes
+they want read leases for (see `leases.py`). Polling stops soon after the last such read.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ SHORTEST_S, LONGEST_S = 0.01, 86400.0  # bounds of the poll period
 LINGER_POLLS, LINGER_S = 10, 10.0  # polling outlasts the last read by this many polls or seconds, whichever is shorter
 ATTEMPT_S = 5.0
 RETRY_S = 1.0  # the longest delay after a failed poll
-CLOCK = 7 / 8  # shortens each age, in case this machine's clock is slow
+CLOCK = 7 / 8  # safety factor for `max_age`, in case this machine's clock runs slow
 
 
 def watched_age_s(poll_interval_s: float) -> float:

@@ -1,7 +1,4 @@
-"""The metrics of a PostgreSQL store, and its status for the admin page and `tenure status`. Thread-safe.
-
-An *instance* is the object that serves the store in this process.
-"""
+"""The metrics of a PostgreSQL store, and its status for the admin page and `tenure status`. Thread-safe."""
 
 from __future__ import annotations
 
@@ -22,7 +19,7 @@ if TYPE_CHECKING:
 __all__ = ["COUNTERS", "GAUGES", "metrics_of", "overview_of"]
 
 MEASURING_S = 1.0
-# The names have the prefix `tenure_postgresql_`.
+# Each metric is exported with the prefix `tenure_postgresql_`.
 COUNTERS = {
     "statements": "statements that this instance has sent",
     "appends": "rows that this instance has appended",
@@ -105,9 +102,9 @@ def server_text(instance: Instance) -> str:
 
 
 def prefixes_text(ledger: Ledger) -> str:
-    """Count the key prefixes that processes may read from memory (leased), and those whose leases are running out.
+    """Describe how many key prefixes are leased, and how many are waiting for their leases to expire.
 
-    The prefixes are not named, since anyone who visits the page can see this text.
+    The prefixes themselves are omitted, since any visitor to the admin page can see this text.
     """
     prefixes = [record for prefix, record in dict(ledger.prefixes).items() if prefix != EVERY_KEY]
     leased = sum(record.is_leased for record in prefixes)

@@ -1,13 +1,12 @@
-"""The binary formats of a row of the log, and of a `Post`. Numbers are big-endian, and times are in milliseconds.
+"""The binary formats of log rows and of posts (see `Post`). Numbers are big-endian, and times are in milliseconds.
 
     row      format u8 = 1, time i64, skew i64, ahead i64; then records until the end
-    record   kind u8, size u32, and that many bytes. An unknown kind is skipped from 128 on; below that, it is an error.
+    record   kind u8, size u32, then `size` bytes of content
     post     release u16, id i64, epoch u64, after i64, arrival i64, end i64; then the request
 
-`Record` lists the kinds. A snapshot stores the log's metadata (`Ledger`) in the format of a row, too. The log is a
-table in PostgreSQL. The store's *version* is a number that rises with each write. A *lease* is the right to read a key
-prefix from memory for a while; a prefix is CLOSING while a writer waits for its leases to run out. Rule numbers refer
-to docs/internals/design/0020-postgresql.md.
+`Record` lists the record kinds. An unknown kind is skipped if it is 128 or higher, and is an error otherwise. Snapshots
+also use the row format to store their metadata (`Ledger`). See `leases.py` for read leases on key prefixes. Rule
+numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -38,7 +37,8 @@ RELEASE = 3  # request format version; bump it for a request that an earlier rel
 OPTIONAL = 128
 REVOCATION = b"\4\4"  # the first bytes of a request that revokes a lock
 FORCED_REVOCATION = b"\4\5"
-RAISE = b"\xffraise"  # starts a post that asks to raise the version above a clock reading, which follows (ms, u64)
+# Prefix of a post that asks for the store's version to be advanced past a timestamp. The timestamp follows (ms, u64).
+RAISE = b"\xffraise"
 
 HEAD = struct.Struct("!Bqqq")
 RECORD = struct.Struct("!BI")
@@ -52,20 +52,20 @@ POST = struct.Struct("!HqQqqq")
 class Record:
     """The type codes of the records within a row."""
 
-    EFFECTS = 1  # an entry of the store's log
-    ANSWER = 2  # id of the request i64, `Status` u8, the store's answer
-    EPOCH = 3  # version u64, grants from i64, and the server: start i64, table u32, system i64, timeline u32
-    PREFIX = 4  # state u8, length of its lease u32, the prefix
-    KINDS = 5  # u8: the highest kind of effect that may be written
-    ATTEMPT = 6  # u8: 1 if the row's author writes a snapshot of it, 0 if it checks the last attempt
-    ARRIVAL = 128  # i64, after an epoch: see `Epoch.arrival`
-    SEEN = 129  # time i64, prefix: the row that closes the prefix was seen committed before that time
-    CONTINUES = 130  # i64, after an epoch: see `Epoch.continues`
-    SEAMLESS = 131  # empty: seamless epochs are allowed from now on
+    EFFECTS = 1  # the encoded changes to the store
+    ANSWER = 2  # request id i64, `Status` u8, encoded result
+    EPOCH = 3  # version u64, grants_from_ms i64; then the `Server`: started_us i64, table u32, system i64, timeline u32
+    PREFIX = 4  # `State` u8, lease_ms u32, key prefix
+    KINDS = 5  # u8: the highest effect type code that rows may contain
+    ATTEMPT = 6  # u8: 1 if the writer will take a snapshot at this row, 0 if it will verify the previous snapshot
+    ARRIVAL = 128  # i64, following an EPOCH record: see `Epoch.arrival`
+    SEEN = 129  # time i64, key prefix; the row that closes the prefix is known to have committed before that time
+    CONTINUES = 130  # i64, following an EPOCH record: see `Epoch.continues`
+    SEAMLESS = 131  # no content; enables seamless epochs from this row on
 
 
 class Status:
-    """The result codes of a request. Only a request with DONE may have changed the store."""
+    """The result codes of a request. Any code other than DONE means that the request changed nothing."""
 
     DONE = 0
     TIMEOUT = 1
@@ -103,7 +103,7 @@ class Server(NamedTuple):
 
     @property
     def identity(self) -> bytes:
-        """The start time and the table number, in the form in which each reply reports them."""
+        """The start time and table number, formatted as the SQL function `identity()` returns them."""
         return b"%d/%d" % self[:2]
 
     def continues(self, former: Server) -> bool:
@@ -112,12 +112,13 @@ class Server(NamedTuple):
 
 
 class Epoch(NamedTuple):
-    """A run of rows written on one server. A restart, failover or restore begins a new epoch.
+    """A sequence of rows written on one server. A restart, failover or restore begins a new epoch.
+
+    A *seamless* epoch is a special case that only advances the store's version, without any change of server.
 
     Attributes:
         arrival: the version of the first epoch on this server, if there have only been restarts since. Otherwise 0.
-        continues: in a *seamless* epoch, which only raises the version, the version of the last non-seamless epoch.
-            Otherwise 0.
+        continues: for a seamless epoch, the version of the last ordinary epoch. Otherwise 0.
         version: the store's version at the start of the epoch, which identifies the epoch.
         grants_from_ms: no lock is granted before this time, since a failover may have lost held locks.
     """
@@ -134,7 +135,7 @@ class Epoch(NamedTuple):
         return self.continues or self.version
 
     def is_continued_by(self, later: Epoch) -> bool:
-        """Whether `later` is this epoch, or follows it through seamless epochs only."""
+        """Whether `later` is this epoch, or all epochs after this one up to `later` are seamless."""
         return later.unbroken_from in {self.unbroken_from, self.version} and self[1:3] == later[1:3]
 
     @property
@@ -170,11 +171,12 @@ class Row:
     If the row starts an epoch, the epoch takes effect before the row's changes.
 
     Attributes:
-        time_ms: the *group's time*: the store's shared clock for TTLs, which never goes back.
-        skew_ms: the database's clock minus the group's time.
-        ahead_ms: the database's clock minus the wall clock of the process that wrote the row, or a little less.
-        seen_ms: for CLOSING prefixes, a time from which any writer may count its wait for the leases (rule 15).
-        allows_seamless: whether the row enables seamless epochs, which terminate watches in release 39ca597c (rule 28).
+        time_ms: the row's timestamp in *group time*, the monotonic clock that all processes share for TTLs.
+        skew_ms: the database's clock minus group time.
+        ahead_ms: how far the database's clock was ahead of the writer's wall clock. May be slightly underestimated.
+        seen_ms: for each CLOSING prefix, when the wait for its leases to expire began (rule 15).
+        allows_seamless: whether the row enables seamless epochs. They need enabling because they terminate watches in
+            processes that run the older version 39ca597c (rule 28).
     """
 
     time_ms: int
@@ -190,7 +192,7 @@ class Row:
     allows_seamless: bool = False
 
     def encode(self) -> bytes:
-        """Return the stored form."""
+        """Serialize the row."""
         records = [
             (Record.ANSWER, ANSWER.pack(number, status) + value) for number, (status, value) in self.answers.items()
         ]
@@ -262,14 +264,14 @@ class Row:
 
 
 def chained(previous: bytes, body: bytes) -> bytes:
-    """Return a row's hash from the previous row's hash and its own body, so that it covers the whole log so far."""
+    """Hash a row's body together with the previous row's hash, so that the result covers the whole log so far."""
     digest = hashlib.sha256(previous)
     digest.update(body)
     return digest.digest()[:16]
 
 
 def release_of(request: bytes) -> int:
-    """Return the lowest format level (`RELEASE`) that understands a request. Older processes skip its post."""
+    """Return the minimum format version (`RELEASE`) needed to execute a request. Older processes ignore the request."""
     if request.startswith((RAISE, FORCED_REVOCATION)):
         return 3
     return 2 if b"TENURE.EVICTABLE" in request[:64] or request.startswith(REVOCATION) else 1
@@ -280,7 +282,7 @@ class Post(NamedTuple):
 
     Attributes:
         after: the number of the last row that the posting process had applied.
-        ends_ms: the post's expiry. No row with a later time evaluates it.
+        ends_ms: when the post expires. It cannot be executed in a row with a later timestamp.
     """
 
     id: int
@@ -291,7 +293,7 @@ class Post(NamedTuple):
     request: bytes
 
     def encode(self) -> bytes:
-        """Return the stored form."""
+        """Serialize the post."""
         return POST.pack(release_of(self.request), *self[:-1]) + self.request
 
     @classmethod

@@ -1,8 +1,7 @@
-"""`Servers`: refuses a PostgreSQL server that is a former primary. `next_epoch`: starts an epoch on a new server.
+"""Handles changes of PostgreSQL server: `Servers` rejects a former primary, and `next_epoch` starts a new epoch.
 
-An *epoch* is the run of log rows written on one server between restarts or failovers. Each process keeps a *copy* of
-the store in memory, built from those rows. The store's *version* is a number that rises with each write. See rules 17
-to 19 and 21 of docs/internals/design/0020-postgresql.md.
+An *epoch* is the sequence of log rows written on one server between restarts or failovers. Each process builds its
+in-memory copy of the store from those rows. See rules 17 to 19 and 21 of docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ if TYPE_CHECKING:
 
 __all__ = ["REPLACED", "Servers", "next_epoch"]
 
-LEAP = 1 << 32  # added to the version at a new epoch, if the database's clock is not above the version
+LEAP = 1 << 32  # how far a new epoch advances the version when the database's clock is too far behind to supply it
 REPLACED = (
     "the server is a former primary: point the address at the current primary, "
     "or restart this process if you intend to switch back to this server"
@@ -29,7 +28,7 @@ REPLACED = (
 class Servers:
     """Tracks which server this process uses.
 
-    The log's epochs decide which of two servers is newer, not the order in which the process reaches them.
+    Which of two servers is newer is decided by the epochs in their logs, not by which one was contacted last.
 
     Attributes:
         present: the most recently accepted server.
@@ -42,9 +41,9 @@ class Servers:
     async def check(self, tables: Tables, server: Server, own: Ledger | None) -> None:
         """Raise `ServerError` if `server`, which `tables` is connected to, is a former primary.
 
-        `own` is the ledger of this process's copy of the store. A missing row does not identify a former primary,
-        because a promoted or restored server can lack the copy's last row too. The server's last epoch tells them
-        apart: only on a former primary is that epoch both older than the copy's and written by the server itself.
+        `own` is the ledger of this process's copy of the store. A former primary lacks the copy's last row, but so may
+        a newly promoted or restored server. To tell them apart, look at the last epoch in the server's log. Only a
+        former primary has a last epoch that started on that same server and is older than the copy's epoch.
         """
         if own is None or is_same(server, own.epoch.server):
             return
@@ -83,7 +82,7 @@ def is_same(server: Server, former: Server) -> bool:
 def next_epoch(copy: Copy, server: Server, clock_ms: int, pause_ends_ms: int) -> Epoch:
     """Return the epoch that follows the local copy's last row.
 
-    Its versions start at the database's clock in microseconds, so they exceed those of any lost rows, even unseen ones.
+    The version jumps to the database's time in microseconds, which exceeds the version of any row that was lost.
     If rows may have been lost, no lock is granted before `pause_ends_ms`.
     """
     assert copy.ledger is not None

@@ -1,9 +1,11 @@
 """`Session`: keeps one connection to PostgreSQL, replaces it periodically, and sets the timeouts of statements.
 
-A second connection exists only until it is accepted and replaces the first. While disconnected, a long-timeout
-("patient") attempt and a brief one may run concurrently. The server aborts each statement shortly before the client
-would time out, so no abandoned statement occupies a third connection. This module implements rule 26 of
-docs/internals/design/0020-postgresql.md, which other rule numbers also refer to.
+At most two connections are open at a time. During a replacement, the old one stays in use until the new one has been
+checked. While disconnected, two attempts may run concurrently: a *patient* one with a long timeout, and a *brief* one.
+The server aborts each statement shortly before the client would time out, so an abandoned statement never ties up a
+third connection.
+
+Rule numbers refer to docs/internals/design/0020-postgresql.md. This module implements rule 26.
 """
 
 from __future__ import annotations
@@ -27,13 +29,14 @@ if TYPE_CHECKING:
 
     from tenure._postgresql.address import Address
 
-    Run = Callable[[bytes, "GrowingTimeout | None"], Awaitable[list[bytes]]]  # as `Session.row`
+    Run = Callable[[bytes, "GrowingTimeout | None"], Awaitable[list[bytes]]]  # the signature of `Session.row`
 
 __all__ = ["GrowingTimeout", "Session"]
 
 logger = get_logger("tenure.postgresql")
 
-RENEWAL_S = 60.0  # a connection is replaced at this age to follow DNS (rule 21), or closed if idle this long
+# Connections are replaced at this age to pick up DNS changes (rule 21). This is also the idle timeout.
+RENEWAL_S = 60.0
 NEXT_ATTEMPT_S = 2.0  # the initial delay after a failed replacement
 BRIEF_EVERY_S = 3.25  # interval between brief connection attempts; slightly above the default timeout
 SILENCE_S = 3.0  # the initial timeout of a statement
@@ -41,7 +44,8 @@ BYTES_PER_S = 2 << 20  # a large statement gets more time
 SERVERS_SHARE = 0.8  # `statement_timeout`, as a fraction of the client's timeout
 MAX_FACTOR = 32
 MEMORY_S = 30.0
-FAILED = b"failed "  # prefix of an error that was caught to keep the statement out of the server's log (rule 27)
+# Our SQL returns errors with this prefix instead of raising them, so the server does not log the statement (rule 27).
+FAILED = b"failed "
 
 
 class GrowingTimeout:
@@ -111,7 +115,7 @@ class Session:
             raise error
 
     def refuse(self) -> None:
-        """Close the current connection, whose server must not be used. The next one tries another host first."""
+        """Disconnect from an unsuitable server. The next connection attempt starts with a different host."""
         if self._connection is not None:
             self._connection.refuse(self._address)
 

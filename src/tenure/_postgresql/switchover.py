@@ -1,8 +1,8 @@
-"""`Switchover`: moves an instance from a read-only server to the listed host that has taken over the store.
+"""`Switchover`: when the server becomes read-only, reconnects to whichever configured host has taken over the store.
 
-libpq's `primary` target excludes only standbys, so it still selects a former primary that was made read-only.
-`read-write` is not enough either: reads must continue if no host is writable, and a writable host may hold a different
-store. See rule 29 of docs/internals/design/0020-postgresql.md.
+libpq's `target_session_attrs` cannot do this. The value `primary` excludes only standbys, so it still selects a former
+primary that was made read-only. `read-write` is not enough either: reads must continue if no host is writable, and a
+writable host may hold a different store. See rule 29 of docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Switchover:
         self._is_slow = False  # whether the last search was slow; an unresponsive host must not keep delaying calls
 
     async def follow(self, *, is_read_only: bool) -> None:
-        """Start a search if one is due, which may replace the connection. Call whenever the copy has caught up."""
+        """Look for a writable host if a search is due. Call this whenever the local copy has caught up with the log."""
         if not is_read_only:
             self._pause_s = self._due_at = 0.0
         elif now_s() >= self._due_at and (self._task is None or self._task.done()):
@@ -60,10 +60,10 @@ class Switchover:
 
 
 async def check_continuation(tables: Tables, present: Server, own: Ledger | None) -> None:
-    """Raise `ServerError` unless the log in `tables` is a continuation of `own`, the log of the server `present`.
+    """Raise `ServerError` unless the log in `tables` continues the log that this process has been following.
 
-    If the last row of `own` has been trimmed from that log, the only accepted proof is a later timeline of the same
-    tables.
+    `present` is the current server, and `own` is the local copy's ledger. If the new server has already trimmed the
+    copy's last row, it is accepted only if it is a physical copy of `present` on a later WAL timeline.
     """
     server = await tables.server()
     is_related = server.system != 0 and (server.system, server.table) == (present.system, present.table)

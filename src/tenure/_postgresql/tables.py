@@ -1,8 +1,9 @@
 """`Tables`: the SQL statements of one store. `schema.sql` defines the tables and functions that they use.
 
-Each process (*instance*) follows the table `log`, and may *offer* its next row: it tries to append the row, and the
-first instance to commit wins. A *post* is a pending request in the table `posts`, for any instance to evaluate. Its
-*topic* is the hash of the lock that it waits for, or 0. Rule numbers refer to docs/internals/design/0020-postgresql.md.
+Each process (*instance*) replays the `log` table, and may *offer* the next row by trying to append it. The first
+instance to commit wins. A *post* is a pending request in the `posts` table, which any instance may execute. A post that
+is waiting for a lock has the hash of the lock's name as its *topic*; other posts have topic 0. Rule numbers refer to
+docs/internals/design/0020-postgresql.md.
 
 Only numbers, base64 and the validated name of the schema are interpolated into a statement.
 """
@@ -31,8 +32,8 @@ __all__ = ["Findings", "Offer", "Reply", "Snapshot", "Tables", "script"]
 
 REVISION = 2  # revision of the functions in `schema.sql`
 RECENT_S = 1.0  # for this long after a successful statement, the schema is assumed to exist
-KEPT_MS = 60_000  # rows stay for at least this long, so that a slow instance need not load everything again
-CUT_ROWS = 5000  # the most rows that one statement deletes
+KEPT_MS = 60_000  # log rows are kept at least this long, so that a lagging instance need not reload the whole store
+CUT_ROWS = 5000  # maximum number of rows deleted per statement
 WRITING = b"SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
 # Our multi-table statements time out early, so that a deadlock never aborts an administrator's statement.
 YIELDING = b"SET LOCAL lock_timeout = 500;"
@@ -56,7 +57,7 @@ SCHEMA = resources.files(__package__).joinpath("schema.sql")
 
 
 def script(name: str, role: str | None = None) -> str:
-    """Return the SQL that creates or upgrades a store. With `role`, it also grants that role what an instance needs."""
+    """Return the SQL that creates or upgrades a store, and grants `role` (if given) the privileges to use it."""
     plain = schema_of(name)
     text = SCHEMA.read_text()
     text = text.replace("{schema}", f'"{plain}"').replace("{name}", plain).replace("{revision}", str(REVISION))
@@ -73,11 +74,11 @@ def text_of(data: bytes) -> bytes:
 
 
 def concealed(statement: bytes, arguments: bytes) -> bytes:
-    """Wrap a PL/pgSQL statement so that the server does not record its arguments (rule 27). The SQL returns `reply`.
+    """Wrap a PL/pgSQL statement in a DO block that keeps its arguments out of server logs and statistics (rule 27).
 
     The server logs failed statements, so the block returns errors instead of raising them. `pg_stat_statements` keeps
     the block's text, so the arguments are passed separately, joined by `|`. The statement reads them from the array
-    `a`.
+    `a`, and can return a result by assigning to `reply`.
     """
     return (
         b"SELECT set_config('tenure.arguments', '%b', true) IS NULL; DO $$DECLARE reply text := ''; a text[];"
@@ -124,12 +125,20 @@ class Reply(NamedTuple):
     """The parsed result of the SQL function `tail_1` or `exchange_1`.
 
     Attributes:
-        offer_outcome: what became of the offered row: none (not tried), won, crowded (won, but some posts did not fit
-            into the reply), beaten (another row came first), mistimed (its time was out of range), held (it overlooks
-            waiting posts that must be answered first), or outnumbered (it lost, and the instance should leave the next
-            row to others).
-        outcome: the state of the log: end (no further rows), more (further rows remain), cut (the instance's last row
-            was trimmed), lost (that row is missing or differs), or standby (the server is not a primary).
+        offer_outcome: what happened to the offered row:
+            - none: no append was attempted.
+            - won: the row was committed.
+            - crowded: the row was committed, but some posts did not fit into the reply.
+            - beaten: another instance appended first.
+            - mistimed: the row's timestamp was out of range.
+            - held: there are waiting posts that must be answered first.
+            - outnumbered: the row lost, and this instance should let others append the next one.
+        outcome: the result of reading the log:
+            - end: the reply reaches the end of the log.
+            - more: there are more rows to fetch.
+            - cut: the instance's last row has been trimmed.
+            - lost: that row is missing or different.
+            - standby: the server is not a primary.
     """
 
     offer_outcome: bytes
@@ -162,7 +171,7 @@ class Reply(NamedTuple):
 
 
 class Snapshot(NamedTuple):
-    """The metadata of a dump of the store as of log row `number`. The dump is stored in `pieces` chunks."""
+    """The metadata of a snapshot taken at log row `number`. `pieces` is the number of chunks that hold its data."""
 
     number: int
     hash: bytes
@@ -234,10 +243,10 @@ class Tables:
         return Reply(b"none", b"", outcome, int(clock_ms), identity, tail)
 
     async def exchange(self, after: int, row_hash: bytes, server: Server, author: int, offer: Offer) -> Reply:
-        """Append the offered row if row `after` still ends the log, store the posts, and fetch any newer rows."""
+        """Append the offered row if `after` is still the last row, store the posts, and fetch any newer rows."""
         posts = b",".join([
             b"%d %d %d %b" % (topic, post.arrived_ms, post.id, text_of(post.encode()))
-            for topic, post in sorted(offer.posts, reverse=True)  # the function looks at the first topic
+            for topic, post in sorted(offer.posts, reverse=True)  # `exchange_1` expects the highest topic first
         ])  # fmt: skip
         arguments = (
             after, text_of(row_hash), server.identity, offer.from_ms, offer.to_ms, text_of(offer.hash),
@@ -265,8 +274,8 @@ class Tables:
     async def contents(self) -> tuple[bool, bool]:
         """Return whether the store has a snapshot, and whether it has the marker row that detects restores.
 
-        A schema-only copy of the database has neither. A restore fills the table `snapshots` last. A dump from an
-        earlier release has no marker.
+        A schema-only copy of the database has neither. The snapshot is also missing during a restore, which fills the
+        `snapshots` table last. Dumps from earlier releases have no marker.
         """
         text = b"SELECT EXISTS (SELECT FROM @.snapshots), EXISTS (SELECT FROM @.pieces WHERE id = -1)"
         has_snapshot, has_marker = await self._row(YIELDING + text)
@@ -345,7 +354,7 @@ class Tables:
         return a2b_base64(fields[0])
 
     async def add_piece(self, snapshot: Snapshot, piece: bytes) -> Snapshot:
-        """Write the next chunk of a dump, and return the snapshot's metadata with that chunk counted."""
+        """Write a snapshot's next chunk, and return its metadata with the chunk count incremented."""
         arguments = b"%d|%d|%d|%b" % (snapshot.id, snapshot.pieces, snapshot.number, text_of(piece))
         await self._row(MAINTENANCE + concealed(ADD_PIECE, arguments), self._bulk)
         return snapshot._replace(pieces=snapshot.pieces + 1)
@@ -359,7 +368,7 @@ class Tables:
         values = b"1, decode('%b', 'base64'), ''" % text_of(snapshot.hash)
         await self._row(
             WRITING + b"SET LOCAL synchronous_commit = on; INSERT INTO @.log VALUES (%b);" % values + listing(snapshot)
-            + b"; SELECT 1 / count(*) FROM @.snapshots WHERE id = %d;" % snapshot.id  # an error undoes everything
+            + b"; SELECT 1 / count(*) FROM @.snapshots WHERE id = %d;" % snapshot.id  # roll back if it is missing
             + b"DELETE FROM @.snapshots WHERE n = 0; DELETE FROM @.log WHERE n = 0",
             self._bulk,
         )  # fmt: skip
@@ -381,7 +390,7 @@ class Tables:
         )
 
     async def cut_log(self) -> bool:
-        """Delete some rows before the oldest snapshot. Returns whether there may be more."""
+        """Delete a batch of log rows that precede the oldest snapshot. Returns whether more may remain."""
         (count,) = await self._row(
             MAINTENANCE + b"WITH gone AS (DELETE FROM @.log WHERE n < (SELECT min(n) FROM @.snapshots)"
             b" AND n < (SELECT min(n) + %d FROM @.log) RETURNING 1) SELECT count(*) FROM gone" % CUT_ROWS,
@@ -390,7 +399,7 @@ class Tables:
         return int(count) == CUT_ROWS
 
     async def drop_posts(self, from_ms: int, to_ms: int) -> None:
-        """Delete the posts that expired in this interval of the database's clock."""
+        """Delete the posts that expired between `from_ms` and `to_ms` (database time)."""
         await self._row(
             WRITING + b"DELETE FROM @.posts WHERE until_ms BETWEEN %d AND %d" % (from_ms, to_ms), self._bulk
         )

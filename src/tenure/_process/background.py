@@ -1,14 +1,15 @@
 """The per-process background thread, which runs tenure's services as tasks on a private event loop.
 
-It is an OS thread even under gevent, so it keeps running while the application computes. Tasks never block it, and
-application code never runs on it. State that only tasks touch needs no lock. While the thread sleeps, a helper thread
-may briefly take its place; see `stand_in`.
+It is a real OS thread even under gevent, so CPU-bound application code cannot starve it. Tasks must not block, and
+application code never runs on this thread. State that only tasks use needs no lock. While the thread sleeps, a helper
+thread may briefly access that state too; see `stand_in`.
 
 Other threads submit work with `post`, which appends to a queue and writes a byte to a socket. That takes no lock, so it
 is safe in signal handlers and finalisers, and safe to interrupt. `post` starts the thread if needed, and the thread
 exits after a while without tasks.
 
-In processes that must not keep threads, it runs only between `need` and `need_no_more`, and tasks pause otherwise.
+Some processes, such as the uWSGI master, must not leave threads running. There, the thread runs only between calls to
+`need` and `need_no_more`, and its tasks are paused the rest of the time.
 """
 
 from __future__ import annotations
@@ -78,7 +79,7 @@ class RealTimeLoop(asyncio.SelectorEventLoop):
 def new_loop(turn: threading.Lock, awake: threading.Lock) -> asyncio.AbstractEventLoop:
     """Create a loop that releases `turn` while it sleeps, and holds `awake` while it reacquires `turn`.
 
-    `poll` keeps no state in the kernel. With `epoll`, a forked child could change what its parent waits for.
+    The loop uses `poll` because an `epoll` instance would be shared with forked children, which could modify it.
     """
     if not hasattr(select, "poll"):
         return RealTimeLoop()
@@ -146,11 +147,11 @@ class Background:
         self._notes: collections.deque[tuple[Callable[..., object], tuple[Any, ...]]] = collections.deque()
         self._driving = new_lock()  # held by the background thread for as long as it runs
         self._thread: int | None = None
-        self._turn = new_lock()  # free only while the thread sleeps and no helper stands in for it
+        self._turn = new_lock()  # guards the tasks' state; released while the thread sleeps, so `stand_in` can take it
         self._turn.acquire()
         self._awake = new_lock()  # locks are unfair, so without this a busy helper could starve the thread
         self._stand_in: int | None = None
-        self._starting: set[object] = set()  # an entry for each thread that has not run yet
+        self._starting: set[object] = set()  # one token per thread that has been started but is not running yet
         self._needs: set[object] = set()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -203,7 +204,7 @@ class Background:
                 self.post(call.cancel)
 
     def wait_for(self, notifier: Notifier, condition: Callable[[], object], limit_s: float = math.inf) -> bool:
-        """Wait until a background task makes `condition()` true. Returns early in a signal handler's forked child."""
+        """Wait until a background task makes `condition()` true. If a signal handler forks, the child stops waiting."""
         if self.is_current_thread():
             raise RuntimeError(ON_ITS_OWN_THREAD)
         reason = object()
@@ -225,14 +226,14 @@ class Background:
             self.need_no_more(reason)
 
     def need(self, reason: object) -> None:
-        """Run the thread, even in a process that must not keep threads. Raises `RuntimeError` if it cannot start."""
+        """Make sure that the thread is running, even if `may_keep_threads()` is false. May raise `RuntimeError`."""
         if not may_keep_threads():
             self._needs.add(reason)
         if self.here[0] and (self._notes or not self._driving.locked()):
             self._wake()
 
     def need_no_more(self, reason: object) -> None:
-        """Undo `need`. In a process that must not keep threads, the last call waits for the thread to exit."""
+        """Undo `need`. If `may_keep_threads()` is false, the last caller waits for the thread to exit."""
         if reason not in self._needs or not self.here[0]:
             return
         self._needs.discard(reason)
@@ -242,14 +243,14 @@ class Background:
             sleep(0.0002)
 
     def is_current_thread(self) -> bool:
-        """Whether the caller is on the background thread, as a finaliser can be, or inside `stand_in`."""
+        """Whether the caller is on the background thread (where finalisers may run), or inside `stand_in`."""
         return thread_id() in (self._thread, self._stand_in)
 
     def stand_in(self, function: Callable[..., T], *arguments: object) -> T | None:
-        """Call `function` from an `aside` helper while no task runs, so that it can access the tasks' state.
+        """Call `function` on a helper thread (see `aside`), with exclusive access to the background tasks' state.
 
-        That saves waking the thread. Like a task, `function` must not block. It must not use the event loop either.
-        Returns None without calling it if the thread stays busy or is waiting to resume.
+        This avoids waking the background thread. `function` must not block or use the event loop. If the background
+        thread stays busy or is about to resume, `function` is not called and the result is None.
         """
         if self._awake.locked() or not self._turn.acquire(timeout=STAND_IN_S):
             return None
@@ -321,7 +322,7 @@ class Background:
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
 
         def work() -> None:
-            unblock_signals(self._blocked)  # programs that the application starts would inherit the mask
+            unblock_signals(self._blocked)  # otherwise, subprocesses would inherit the blocked signals
             self._outcome(future, function, ())()
 
         start_like_the_host(name, work)
@@ -372,7 +373,7 @@ class Background:
             loop.close()
 
     def _wait_for_loop(self) -> asyncio.AbstractEventLoop | None:
-        """Create the event loop, waiting for two free descriptors if necessary, since callers already rely on it."""
+        """Create the event loop. If file descriptors have run out, wait rather than fail, as work is already queued."""
         has_warned = False
         while self._is_wanted() and not sys.is_finalizing():
             try:

@@ -1,7 +1,7 @@
 """Support for Celery's prefork pool. Celery itself is never imported.
 
-The main process can fork at any time, and a child would inherit a running job's locks. So the children run the main
-process's schedules instead, as gunicorn's workers do.
+The main process can fork at any time, and a child would inherit the locks of any job that was running. Schedules
+declared in the main process therefore run in its children instead, just as they run in the workers under gunicorn.
 """
 
 from __future__ import annotations

@@ -1,21 +1,22 @@
-"""Cleans up at program exit in two steps: finish running work, then release what the program holds in the group.
+"""Cleans up at program exit in two steps: finish running jobs, then release locks and other resources in the store.
 
 When the main thread exits, Python shuts down its thread pools, joins the other threads, and then runs `atexit` hooks.
-Running work may need those pools, so it finishes first. The release comes last, just before members and connections
-close. The program counts as running while any non-daemon thread is alive.
+Jobs may need those pools, so the first step comes before the pools shut down. The second comes last, just before
+members and connections close. The program counts as running while any non-daemon thread is alive.
 
-A pool thread may be idle, working for a scheduled job, or running the program's main loop. Only shutting down the pools
-reveals which. So running work finishes first, and new work resumes if Python is still waiting for the pools after that.
+A pool thread may be idle, working for a scheduled job, or running the program's main loop, and we cannot tell which in
+advance. So we pause new jobs, let running ones finish, and then let Python shut down the pools. If that does not
+complete promptly, the program must still be running, and jobs resume.
 
-uvicorn skips all these hooks: after shutting down, it restores SIGTERM's default action and raises the signal again.
-That frees uvicorn's handler, which triggers our finaliser. It installs a handler that cleans up and then lets the
-signal kill the process. Until then, we install no handler and do not patch uvicorn. Every handler is watched, but a
-module-level function that wraps uvicorn's is never freed, so wrapping triggers a warning.
+uvicorn bypasses all these hooks: after shutting down, it restores the default SIGTERM action and raises the signal
+again. To intercept this without patching uvicorn, we attach a weakref finaliser to the current SIGTERM handler. When
+uvicorn drops its handler, the finaliser installs ours, which cleans up and then lets the signal kill the process. This
+fails if the application wraps uvicorn's handler in a function that is never freed, so we warn about any wrapper.
 
-A uvicorn worker that stops for another reason, such as Ctrl-C, exits normally. Its parent's SIGTERM arrives during that
-exit, so the handler cleans up then too, unless there was a second Ctrl-C. Cleanup waits for other threads, which may
-need a lock that the interrupted code holds, such as one in `threading` or `logging`. So the signal is postponed until
-the main thread is itself waiting.
+A uvicorn worker that stops for another reason, such as Ctrl-C, exits normally, but receives SIGTERM from its parent
+while doing so. Our handler cleans up in that case too, unless the user pressed Ctrl-C twice. Cleanup waits for other
+threads, which may need a lock that the interrupted code holds, for example in `threading` or `logging`. To avoid a
+deadlock, the signal is postponed until the main thread is blocked.
 """
 
 from __future__ import annotations
@@ -58,7 +59,8 @@ start_new_thread = unpatched("_thread", "start_new_thread")  # needs none of `th
 sleep = unpatched("time", "sleep")
 thread_id = unpatched("_thread", "get_ident")  # importing it from `waiting` would load asyncio in the keeper
 
-# Modules add their steps on import. A step must be idempotent, and safe in a child that never used its module.
+# Other modules append their cleanup steps to these lists when they are imported. Each step must be idempotent, and safe
+# to run in a forked child that never used that module.
 pausing_work: list[Callable[[], object]] = []
 finishing_work: list[Callable[[], object]] = []
 giving_back: list[Callable[[], object]] = []
@@ -119,7 +121,8 @@ class Ending:
     def _after_target(self) -> None:
         self.has_begun = True
         if has_pool() and not has_live_threads():
-            threading._shutdown()  # type: ignore[attr-defined]  # `multiprocessing` may wait for the pools only later
+            # Join the pools now, because `multiprocessing` may not do so until after this hook.
+            threading._shutdown()  # type: ignore[attr-defined]
         if not has_live_threads():
             finish()
 
@@ -171,7 +174,7 @@ def prepare() -> Ending:
 
 
 def watch_sigterm() -> None:
-    """Watch for the current SIGTERM handler to be freed. Thread-safe. Call it again in case a server starts later."""
+    """Attach a finaliser to the current SIGTERM handler. Thread-safe, and safe to repeat if the handler changes."""
     watched = watched_handlers.get()
     if watched and IS_FREE_THREADED and threading.get_ident() != threading.main_thread().ident:
         return  # without the GIL, `getsignal` can crash while the main thread frees the handler

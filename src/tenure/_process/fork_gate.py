@@ -1,10 +1,11 @@
 """Delays `os.fork` during critical sections in which tenure's threads may hold an interpreter or application lock.
 
-A child would inherit such a lock without the thread that releases it, and hang on importing the same module or printing
-to the same stream. Sections run concurrently. A fork waits for running sections, and new ones wait for the fork.
+A child would inherit such a lock but not the thread that holds it. It would then hang when it imports the same module
+or prints to the same stream. Critical sections may overlap with each other, but a fork waits for those in progress, and
+new ones wait for the fork.
 
-Every wait has a timeout, since a section may hang or depend on the forking thread. So a stale entry, left by a signal
-handler's exception or a fork without hooks, does no lasting harm. Thread-safe.
+Every wait has a timeout, since a section may hang or depend on the forking thread. The timeout also covers sections
+that never unregister, because a signal handler raised or a fork bypassed Python's hooks. Thread-safe.
 """
 
 from __future__ import annotations
@@ -30,8 +31,8 @@ POLL_S = 0.0005
 sleep = unpatched("time", "sleep")
 thread_id = unpatched("_thread", "get_ident")
 
-# The running sections and forks: OS thread id -> the deadline for waiting on that thread. Sections and forks both
-# register before checking for each other, so at least one of the two sees the other.
+# Critical sections and forks in progress, as {OS thread id: when to stop waiting for it}. Each side registers itself
+# before checking for the other, so in a race at least one of them notices.
 sections: dict[int, float] = {}
 forks: dict[int, float] = {}
 
@@ -40,13 +41,13 @@ forks: dict[int, float] = {}
 def delaying_forks() -> Iterator[None]:
     """Make `os.fork` in other threads wait until this block exits, for at most `SECTION_S`."""
     thread = thread_id()
-    if sections.get(thread, 0) > now_s():  # a fork may be waiting for the outer section
+    if sections.get(thread, 0) > now_s():  # nested: do not wait for a fork, which may be waiting for the outer section
         sections[thread] = now_s() + SECTION_S
         yield
         return
     try:
         sections[thread] = latest = now_s() + SECTION_S
-        # Bounded, since overlapping forks could go on forever.
+        # Limit the total wait, since a steady stream of forks could otherwise block this thread forever.
         while has_others(forks) and now_s() < latest + SECTION_S:
             sections.pop(thread, None)
             sleep(POLL_S)

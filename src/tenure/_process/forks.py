@@ -115,16 +115,16 @@ class Process:
         self.let_go_in_children(owner, owner.fileno(), close_copy)
 
     def let_go_in_children(self, owner: T, number: int, let_go: Callable[[T, bool], None]) -> None:
-        """Have each child call `let_go(owner, is_intact)`, if `owner` still exists.
+        """Have each forked child call `let_go(owner, is_intact)`, if `owner` still exists.
 
-        A child that notices the fork late may have closed all descriptors and opened others, as a daemon does.
-        `is_intact` says whether the descriptor `number` still refers to the same file.
+        `is_intact` says whether the descriptor `number` still refers to the same file. It may not if the child has
+        closed its descriptors and opened others before noticing the fork, for example while daemonizing.
         """
         if hasattr(os, "fork"):
             self._owners[owner] = (number, file_identity(number), let_go)
 
     def _child(self) -> Process:
-        """Return the forked child's `Process`, the same for all threads. Lock-free, as a fork can copy a held lock."""
+        """Return the single `Process` for a forked child. Takes no lock, since one could be inherited while held."""
         child = self._next.setdefault(None, candidate := Process())
         if child is candidate:
             for reference in self._owners.keyrefs():
@@ -192,7 +192,7 @@ class PerProcess(Generic[T]):
 
 
 def is_uwsgi_master() -> bool:
-    """Whether uWSGI may fork its workers from this process. Without `--master`, it later becomes the first worker."""
+    """Whether uWSGI may fork workers from this process. Without `--master`, this process later becomes worker 1."""
     uwsgi = sys.modules.get("uwsgi")
     if uwsgi is None or not hasattr(uwsgi, "masterpid"):
         return False

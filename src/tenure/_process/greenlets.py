@@ -1,4 +1,4 @@
-"""Detects gevent, which turns threads into greenlets on one OS thread. Never imports it unless it is in use."""
+"""Support for gevent, which turns threads into greenlets. gevent is only imported if the application uses it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def gevent_monkey() -> Any:
 
 
 def unpatched(module: str, name: str) -> Any:
-    """Return the standard library's own object, whether gevent has replaced it or not."""
+    """Return the original `module.name` from the standard library, even if gevent has monkey-patched it."""
     monkey = gevent_monkey()
     return getattr(import_module(module), name) if monkey is None else monkey.get_original(module, name)
 
@@ -47,7 +47,7 @@ def note_hub() -> None:
 def start_like_the_host(name: str, body: Callable[[], object]) -> None:
     """Start a daemon thread for the application's code, from any OS thread.
 
-    Under gevent it is a greenlet of the application's hub, since the application's connections belong to that hub.
+    Under gevent, this spawns a greenlet on the application's hub, which owns the application's connections.
 
     Raises:
         RuntimeError: no thread can be started.
@@ -62,9 +62,10 @@ def start_like_the_host(name: str, body: Callable[[], object]) -> None:
 
 
 def application_hub() -> Any:
-    """Return the application's hub, searching the heap if necessary, since gevent only exposes the caller's own.
+    """Return the gevent hub that runs the application's greenlets, or None if there is none.
 
-    A worker that was patched after the fork may never have called tenure, in which case no hub was recorded.
+    `note_hub` normally records it, but may never have run in a worker that was patched after the fork. In that case,
+    search the heap, since gevent only exposes the calling thread's hub.
     """
     if (hub := hubs.get(None)) is None or hub.loop is None:
         kind = sys.modules["gevent.hub"].Hub

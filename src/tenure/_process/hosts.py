@@ -44,7 +44,7 @@ main_pids: set[int] = set()  # the pid of gunicorn's main process, once known
 
 
 def has_threads() -> bool:
-    """Whether threads can run between requests. Before 2.0.27, uWSGI holds the GIL without `--enable-threads`."""
+    """Whether threads can run between requests. uWSGI versions before 2.0.27 require `--enable-threads` for this."""
     return bool(getattr(sys.modules.get("uwsgi"), "has_threads", True))
 
 
@@ -56,8 +56,8 @@ def may_keep_threads() -> bool:
 def block_uwsgi_signals() -> set[int]:
     """In a uWSGI worker, block the termination signals in this thread. Returns the newly blocked signals.
 
-    uWSGI's handlers shut Python down in whichever thread gets the signal, which after a stall can be any thread.
-    Outside the main thread, that shutdown never reaches the hooks that release locks.
+    uWSGI's handlers shut Python down in whichever thread receives the signal, and if the process has stalled, that can
+    be any thread. A shutdown outside the main thread skips the exit hooks that release locks.
     """
     if "uwsgi" not in sys.modules or not may_keep_threads():
         return set()
@@ -77,7 +77,7 @@ def unblock_signals(blocked: set[int]) -> None:
 
 
 def is_main_process() -> bool:
-    """Whether this is gunicorn's or uWSGI's main process. It reaps every child, so jobs must not run in it."""
+    """Whether this is gunicorn's or uWSGI's main process. Jobs must not run there, as it reaps their subprocesses."""
     if is_uwsgi_master():
         return True
     if ARBITER not in sys.modules or this_worker:
@@ -95,7 +95,7 @@ def starves_greenlets() -> bool:
 
 
 def is_server_worker() -> bool:
-    """Whether gunicorn or uvicorn has started this process as one of its workers. Importing them is not enough."""
+    """Whether this process was started as a gunicorn or uvicorn worker, as opposed to merely importing the server."""
     if ARBITER in sys.modules and os.environ.get("SERVER_SOFTWARE", "").startswith("gunicorn"):  # set by the arbiter
         return not is_main_process()
     return any(name in sys.modules for name in KNOWN.keeping) and is_called_by(running_frames(), *KNOWN.keeping)
@@ -141,7 +141,7 @@ if hasattr(os, "register_at_fork"):
 
 
 def loading_module() -> FrameType | None:
-    """Return the outermost frame of a module that the caller's thread is importing, other than `__main__`.
+    """Return the frame of the outermost module that this thread is importing, or None. `__main__` does not count.
 
     `__spec__._initializing` is not enough: uWSGI and mod_wsgi load the application without setting it.
     """

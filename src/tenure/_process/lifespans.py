@@ -1,8 +1,8 @@
 """Detects whether a uvicorn server is starting or shutting down in this process. Thread-safe.
 
-An application opens the resources for its jobs in its *lifespan*, which uvicorn enters before serving and leaves before
-the process exits. uvicorn signals neither event, so we find its `Server` objects through frames and tasks, and inspect
-them without changing them.
+An ASGI application sets up the resources that its jobs need in its *lifespan* handler, and tears them down at shutdown.
+uvicorn offers no hook for either event, so we find its `Server` objects by searching stack frames and asyncio tasks,
+and read their state.
 """
 
 from __future__ import annotations
@@ -26,9 +26,10 @@ if TYPE_CHECKING:
 __all__ = ["lifespans"]
 
 STARTING_S = 60.0  # stop waiting for startup after this long, since a lifespan may itself wait for a job
-EXITING_S = 2.0  # a program that has not begun to exit this long after its server stopped is assumed to continue
-SEARCH_S = 0.25  # the search interval once a server is known or expected
-REST_FACTOR = 50  # pause for this multiple of a task scan's CPU time; there may be tens of thousands of tasks
+EXITING_S = 2.0  # if the program is not exiting this long after its server stopped, assume that it will keep running
+SEARCH_S = 0.25  # how often to search for servers, once one has been found or is expected
+# Scanning tens of thousands of tasks is slow, so after each scan, pause for this many times the CPU time that it took.
+REST_FACTOR = 50
 SERVER = "uvicorn.server"
 LIFESPAN = "uvicorn.lifespan"  # imported only when a server starts
 STARTUP = "uvicorn.lifespan.on.startup"  # waits until the application has started
@@ -36,7 +37,7 @@ LOOP_RUNNERS = ("asyncio.runners", "asyncio.base_events", "nest_asyncio")
 
 
 def is_shutting_down(server: Any) -> bool:
-    """Whether `server` is stopping. Checks the listeners too, since the request limit does not set `should_exit`."""
+    """Whether `server` is stopping. Reaching its request limit closes its listeners without setting `should_exit`."""
     if server.should_exit or getattr(server.server_state, "lame_duck", False):
         return True
     return not all(listener.is_serving() for listener in getattr(server, "servers", ()))
@@ -53,7 +54,7 @@ def owners_of(frames: list[FrameType], *modules: str) -> Iterator[Any]:
 
 
 def awaiting_frames(frames: list[FrameType], besides: asyncio.AbstractEventLoop | None = None) -> list[FrameType]:
-    """Return the frames of all suspended coroutines in the event loops that `frames` run, except the loop `besides`."""
+    """Find the event loops that are running in `frames`, except `besides`, and return their coroutines' frames."""
     suspended = []
     loops = {getattr(owner, "_loop", owner) for owner in owners_of(frames, *LOOP_RUNNERS)}
     for loop in loops - {None, besides}:
@@ -66,7 +67,7 @@ def awaiting_frames(frames: list[FrameType], besides: asyncio.AbstractEventLoop 
 
 
 class Lifespans:
-    """Tracks uvicorn servers; get it from `lifespans()`. Updates are atomic, so a race only causes an extra search."""
+    """Tracks this process's uvicorn servers. No lock is needed, since a race only causes an extra search."""
 
     def __init__(self) -> None:
         self._servers: set[Any] = set()
@@ -117,7 +118,7 @@ class Lifespans:
         self._servers, self._searched_at = servers, now_s()
 
     def _search_tasks(self, frames: list[FrameType]) -> set[Any]:
-        """Find servers that only a coroutine refers to, as under gunicorn. While throttled, return the known ones."""
+        """Search asyncio tasks for servers, which is needed under gunicorn. If throttled, return the known servers."""
         if now_s() < self._rests_until:
             return self._servers
         began = time.thread_time()

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 __all__ = ["keep_open_in_children"]
 
 used_loops: WeakValueDictionary[int, AbstractEventLoop] = WeakValueDictionary()
-held_loops: dict[int, list[AbstractEventLoop]] = {}  # by the thread that is forking
+held_loops: dict[int, list[AbstractEventLoop]] = {}  # keyed by the id of the forking thread
 inherited_loops: list[AbstractEventLoop] = []
 
 
@@ -32,7 +32,7 @@ def keep_open_in_children(loop: AbstractEventLoop) -> None:
 
 
 def before_fork() -> None:
-    """Take strong references to the loops. The child cannot, since Python frees other threads' data first."""
+    """Take strong references to the loops. In the child it would be too late: other threads' data is already freed."""
     held_loops[get_ident()] = [loop for reference in used_loops.valuerefs() if (loop := reference()) is not None]
 
 

@@ -1,4 +1,4 @@
-"""The packages, modules and functions by which tenure recognises each server's activity in stack frames."""
+"""The package, module and function names that tenure looks for on the stack to tell what a server is doing."""
 
 from __future__ import annotations
 
@@ -8,15 +8,29 @@ __all__ = ["KNOWN"]
 
 
 class Server(NamedTuple):
-    loading: tuple[str, ...] = ()  # imports the application in order to serve it
-    embedding: tuple[str, ...] = ()  # a module that exists only inside the server
-    supervising: tuple[str, ...] = ()  # starts workers that re-import the application, and waits for them
-    serving: tuple[str, ...] = ()  # serves requests itself, even when called from `supervising` code
-    working: tuple[str, ...] = ()  # runs a supervisor's worker
-    importing: tuple[str, ...] = ()  # imports the module that is served, and does nothing else
-    preparing: tuple[str, ...] = ()  # will run the lifespan of a server that `lifespans.py` can find
-    keeping: tuple[str, ...] = ()  # runs a worker that starts the keeper by default
-    raising: tuple[str, ...] = ()  # ends the process by raising SIGTERM again
+    """The names that identify one server's activities.
+
+    Attributes:
+        loading: code that imports the application in order to serve it.
+        embedding: modules that exist only when Python is embedded in the server.
+        supervising: code that starts and waits for workers, each of which imports the application again.
+        serving: code that handles requests in this process, even when called from `supervising` code.
+        working: code that runs a supervised worker.
+        importing: code whose only job is to import the application's module.
+        preparing: code that runs before the application's lifespan starts, in a server that `lifespans.py` supports.
+        keeping: code that runs a worker in which shared stores use a keeper process by default.
+        raising: code that terminates the process by re-raising SIGTERM.
+    """
+
+    loading: tuple[str, ...] = ()
+    embedding: tuple[str, ...] = ()
+    supervising: tuple[str, ...] = ()
+    serving: tuple[str, ...] = ()
+    working: tuple[str, ...] = ()
+    importing: tuple[str, ...] = ()
+    preparing: tuple[str, ...] = ()
+    keeping: tuple[str, ...] = ()
+    raising: tuple[str, ...] = ()
 
 
 SERVERS = {

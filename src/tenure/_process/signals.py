@@ -18,8 +18,8 @@ T = TypeVar("T")
 def is_from_signal_handler(error: BaseException) -> bool:
     """Whether a signal handler raised `error`, in which case it must propagate to the program.
 
-    The exception's class is no guide: an alarm handler usually raises `TimeoutError`, as a socket does. But only a
-    handler receives its caller's frame as an argument.
+    The exception's class does not help, since alarm handlers and sockets both raise `TimeoutError`. Instead, search the
+    traceback for a function that received its caller's frame as an argument, which only signal handlers do.
     """
     for (interrupted, _), (called, _) in pairwise(walk_tb(error.__traceback__)):
         for value in called.f_locals.values():

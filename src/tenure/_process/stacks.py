@@ -1,4 +1,4 @@
-"""Inspects this process's stack frames, which are the only sign of what its server is doing."""
+"""Stack inspection helpers. The stack is the only way to find out what the application server is doing."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def main_stack() -> list[FrameType]:
 
 
 def is_called_by(frames: list[FrameType], *names: str) -> bool:
-    """Whether one of `frames` runs one of these packages, modules or functions."""
+    """Whether any of `frames` belongs to one of the packages, modules or functions in `names`."""
     prefixes = tuple(f"{name}." for name in names)
     return any(f"{module_of(frame)}.{frame.f_code.co_name}.".startswith(prefixes) for frame in frames)
 

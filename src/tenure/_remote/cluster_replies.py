@@ -1,6 +1,6 @@
-"""Encodes the map of a store's groups, from which the Redis front end answers CLUSTER and MOVED. No I/O.
+"""Encodes the cluster topology that the Redis front end uses for CLUSTER replies and MOVED redirects. No I/O.
 
-To clients of Redis Cluster, a group's leader is the master of its slots, and the other members are replicas.
+Redis Cluster clients see each group's leader as the master of its slots, and the other members as replicas.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Listing(NamedTuple):
     Attributes:
         members: the members that clients may use, master first.
         master_leads: whether the master was observed to be the leader.
-        is_silent: whether no member answers.
+        is_silent: whether all of the members are unresponsive.
         has_failed: whether the group's keys are unavailable.
     """
 
@@ -45,7 +45,7 @@ class Viewer(NamedTuple):
         address: the address that clients connect to.
         group: the member's group number.
         has_tls: whether clients need TLS.
-        replaced: the replaced clusters that the member knows of.
+        replaced: the member's record of Raft clusters that have been superseded by newer ones.
         refusal: the error to send clients if the member's own cluster is or may be replaced, otherwise empty.
     """
 
@@ -99,7 +99,7 @@ def encoded_map(store: str, addresses: str, listings: Sequence[Listing], viewer:
         encode_replaced(viewer.replaced),
         viewer.refusal.encode(),
         text_of(ours.members[0]) if ours.master_leads and ours.members[0] != own else b"",
-        *(text_of(one.members[0]) if one.members else b"" for one in listings),
+        *(text_of(entry.members[0]) if entry.members else b"" for entry in listings),
     ]
     return b"".join(encode_varint(len(part)) + part for part in parts)
 

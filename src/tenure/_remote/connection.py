@@ -1,4 +1,4 @@
-"""`Connection`: one blocking socket to a member (a server of the Raft group), which speaks the Redis protocol."""
+"""`Connection`: a blocking Redis-protocol connection to a member of the Raft group."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ class Connection:
             while sent < size:
                 sent += self._retry_until_deadline(self._socket.send, request[sent : sent + WRITE_BYTES])
         except (ConnectionError, ssl.SSLEOFError) as error:
-            # A member rejects an oversized request after its header and disconnects, but its reply is still readable.
+            # A member disconnects as soon as it sees that a request is too large, but its error can still be read.
             if is_from_signal_handler(error):
                 raise
         while data := self._retry_until_deadline(self._socket.recv, READ_BYTES):

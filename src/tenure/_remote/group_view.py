@@ -1,7 +1,8 @@
-"""`GroupView`: chooses which of a group's members clients are sent to, based on sightings. No I/O, no clock.
+"""`GroupView`: decides which members of a group to send clients to, based on their observed state. No I/O, no clock.
 
-After a recovery or a restore, two clusters can answer for one group. They are never mixed: a replaced cluster is
-avoided, and otherwise the cluster in use is kept as long as any of its members responds.
+After a recovery or a restore, two clusters may both claim to be the same group. Clients are only sent to one of them.
+A cluster known to have been replaced is avoided. Otherwise, the current cluster stays in use as long as any of its
+members responds.
 """
 
 from __future__ import annotations
@@ -26,10 +27,10 @@ class Choice(NamedTuple):
     """The routing decision for one group.
 
     Attributes:
-        named: the members that clients are sent to, the master first.
-        usable: all members of the chosen cluster, whether they answer or not.
-        leader: the master, if it claims to be the leader.
-        is_silent: whether none of `usable` responds.
+        named: the members that clients are sent to. The first is advertised as the Redis master.
+        usable: all members of the chosen cluster, including unresponsive ones.
+        leader: the master's id if it claims to be the leader, otherwise None.
+        is_silent: whether all members in `usable` are unresponsive.
         has_failed: whether the group is silent, or has been leaderless for longer than an election takes.
         shunned: responding members of a replaced cluster.
         rivals: responding members of any other cluster that was not chosen.
@@ -53,7 +54,7 @@ class GroupView:
     """
 
     def __init__(self, group: int, ids: Iterable[int], own_id: int, election_s: float) -> None:
-        """`own_id` is the local member, which may be in another group. `election_s` bounds an election's duration."""
+        """`own_id` is the local member, possibly of another group. `election_s` is the time allowed for an election."""
         self.sightings = dict.fromkeys(ids, UNSEEN)
         self.choice = Choice()
         self._group, self._own_id, self._election_s = group, own_id, election_s
@@ -65,7 +66,7 @@ class GroupView:
     def note(self, id: int, sighting: Sighting) -> None:
         """Record a member's latest sighting. Call `choose` afterwards to act on it."""
         self.sightings[id] = sighting
-        # Only mark a member on a fresh report: an older one may date from the election that just ended.
+        # Update `_astray` only when a report arrives. An older "no leader" report may predate the end of an election.
         if sighting.seen >= Seen.FOLLOWING:
             self._astray.discard(id)
         elif sighting.seen is Seen.LEADERLESS and self._is_led and self.choice.named[:1] != (id,):
@@ -73,7 +74,7 @@ class GroupView:
 
     def choose(self, replaced: Replaced, own_identity: int | None, now_s: float) -> None:
         """Recompute `choice`. `own_identity` is None until the local member is running."""
-        seen = {id: one.seen for id, one in self.sightings.items() if one.seen > Seen.FOREIGN}
+        seen = {id: sighting.seen for id, sighting in self.sightings.items() if sighting.seen > Seen.FOREIGN}
         identities = {id: self.sightings[id].identity for id in seen}
         if self._own_id in self.sightings:
             identities[self._own_id] = own_identity

@@ -1,7 +1,8 @@
 """`Link`: a pipelined connection from one event loop to a member (a server of the Raft group).
 
-Only that loop's thread may use a link, except for `retire`. A link has no task and no transport, only callbacks, and
-only its loop refers to it. So closing the loop frees its links. One timer serves the deadlines of all commands.
+Except for `retire`, a link must only be used from its loop's thread. It is driven by plain callbacks rather than a task
+or transport. Only the loop holds a strong reference to it, so closing the loop frees the link. A single timer enforces
+the deadlines of all commands.
 
 A *tagged* command carries a number, and its result arrives later as a push message with that number, so the command can
 wait without blocking the connection. The member sends heartbeats during the wait. The protocol is described in
@@ -38,10 +39,10 @@ __all__ = ["Link", "Mode"]
 IDLE_S = 30.0  # a link closes after this long without a command
 FRESH_S = 0.02  # skip the liveness check if a link was used this recently
 SHORTEST_STEP_S = 0.01
-BEAT_S = 0.75  # a heartbeat is late after this; a member sends two a second
+BEAT_S = 0.75  # members send a heartbeat every 0.5 s, so one is overdue after this long
 BATCH_BYTES = 1 << 18
 
-# The caller's future, its deadline, the seconds of silence after which the member is probed, and its tag or 0.
+# A pending command: (future, deadline, seconds of silence before probing the member, tag or 0 if untagged).
 Entry: TypeAlias = "tuple[asyncio.Future[Any], float, float, int]"
 Undo: TypeAlias = "Callable[[Any], Sequence[bytes] | None]"
 
@@ -68,8 +69,9 @@ class Mode:
 class Link:
     """A pipelined connection, which connects when the first command is sent.
 
-    A command's future fails with `NotSentError`, with the `ReplyError` of its reply, or with an `OSError` if its
-    outcome is unknown. Cancelling the future drops an unsent command, and withdraws one that waits on the member.
+    A command's future can fail in three ways: `NotSentError` if the command was never sent, `ReplyError` if the member
+    returned an error, or `OSError` if the outcome is unknown. Cancelling the future discards the command if it has not
+    been sent, or withdraws it if it is blocked on the server.
     """
 
     def __init__(self, member: Member, targets: list[Target], mode: Mode, *, doubts: bool = True) -> None:
@@ -91,10 +93,10 @@ class Link:
         self._last_tag = 0
         self._is_connected = self._has_greeted = self._is_ready = False
         self._is_flushing = self._is_writing = self._is_retired = False
-        self._is_in_step = False  # left set if a signal handler raised in the middle of a step
+        self._is_in_step = False  # stays True if an exception from a signal handler interrupts `_step`
         self._request_bytes = 0
         self._heard_at = now_s()
-        self._missed_at = math.inf  # when heartbeats went missing even though the address answers probes
+        self._missed_at = math.inf  # when we first noticed that probes succeed but heartbeats are missing
         self._due = math.inf
 
     def load(self) -> int:
@@ -112,11 +114,10 @@ class Link:
     def ask(
         self, arguments: Sequence[bytes], deadline: float, quiet_s: float = QUIET_S, undo: Undo | None = None
     ) -> asyncio.Future[Any]:
-        """Send a command, and return the future of its reply.
+        """Send a command, and return a future for its reply.
 
-        After `quiet_s` seconds of silence, the member's health is probed by a read on a new connection. If a tagged
-        command is answered after its caller has stopped waiting, `undo(reply)` may return a command that reverts it,
-        which is then sent.
+        After `quiet_s` seconds of silence, the member is probed on a new connection. If the reply to a tagged command
+        arrives after the caller has given up, `undo(reply)` is called. It can return a compensating command to send.
         """
         future, now, tag = self.loop.create_future(), now_s(), 0
         if self._mode.is_tagged:
@@ -140,7 +141,7 @@ class Link:
         return future
 
     def retire(self) -> None:
-        """Cancel commands that are waiting on the member, and close once the others are answered. Thread-safe."""
+        """Cancel blocked commands, and close the link once all other commands have completed. Thread-safe."""
         self._is_retired = True
         if (stream := self._stream) is not None and (self._mode.is_tagged or self._mode.blocks or not self.load()):
             stream.socket.end()  # the link's loop may never run again
@@ -186,7 +187,7 @@ class Link:
         self._is_in_step = False
 
     def _dial(self, error: OSError | None = None) -> None:
-        """Begin to connect to the next resolved address. If none is left, raise `error`, the previous failure."""
+        """Start connecting to the next resolved address. If none is left, raise `error`, the previous failure."""
         while self._targets:
             self._drop_stream()
             try:
@@ -196,7 +197,7 @@ class Link:
                 continue
             self._heard_at = now_s()
             fd = self._stream.socket.fileno()
-            self.loop.remove_reader(fd)  # in a forked child, the loop may still list a socket of the parent's
+            self.loop.remove_reader(fd)  # after a fork, the parent's registration for this fd may remain
             self._watch_writable(self._stream)
             return
         raise error or OSError("the host name resolved to no addresses")
@@ -332,7 +333,7 @@ class Link:
         self._flush_soon()
 
     def _close_if_left(self, future: asyncio.Future[Any]) -> None:
-        """Close the link if the caller abandoned its blocking command, which is the only way to withdraw it."""
+        """Close the link if the caller abandoned its blocking command. There is no other way to cancel one."""
         if self._asked and self._asked[0][0] is future:
             self.close()
 

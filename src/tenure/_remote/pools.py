@@ -1,7 +1,6 @@
 """The connection pools of one store in one process: `Connections` for blocking callers, `Links` for event loops.
 
-A *member* is one server of the Raft group. The pools are thread-safe. Every state change is a single operation, so a
-caller can be interrupted at any point.
+The pools are thread-safe. Every state change is a single operation, so a caller can safely be interrupted at any point.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ class Connections:
         self.users: set[object] = set()
 
     def take(self, member: Member) -> Connection | None:
-        """Return an idle connection to `member`, or None. Closes any it finds that are dead or go to other members."""
+        """Return an idle connection to `member`, or None. Unsuitable connections found along the way are closed."""
         while self.idle:
             try:
                 connection = self.idle.pop()
@@ -62,7 +61,7 @@ class Links:
         self._links: dict[Slot, weakref.ref[Link]] = {}
 
     def find(self, member: Member, mode: Mode) -> Link | Slot:
-        """Return a link of the running loop that can take another command, or else the slot for a new one."""
+        """Return a link with spare capacity on the running loop. If there is none, return the slot for a new link."""
         loop, number = id(asyncio.get_running_loop()), 0
         while True:
             slot = (loop, member, mode, number)
@@ -73,7 +72,7 @@ class Links:
             number += 1
 
     def open(self, member: Member, mode: Mode, targets: list[Target]) -> Link:
-        """Return a link of the running loop that can take another command, creating one if necessary."""
+        """Return a link with spare capacity on the running loop, creating one if necessary."""
         if isinstance(slot := self.find(member, mode), Link):  # another task was faster
             return slot
         if slot[3] == 0:
@@ -85,7 +84,7 @@ class Links:
         return link
 
     def retire(self) -> None:
-        """Have each link cancel its waiting commands, and close once the others are answered."""
+        """Cancel blocked commands, and close each link once its other commands have completed."""
         for link in self._all():
             link.retire()
 

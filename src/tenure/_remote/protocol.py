@@ -1,4 +1,4 @@
-"""Parses replies in the Redis protocol (RESP3), as far as `tenure.connect` needs it. No I/O."""
+"""Parses the subset of the Redis protocol (RESP3) that `tenure.connect` needs. No I/O."""
 
 from __future__ import annotations
 
@@ -43,11 +43,11 @@ def wrong_group(refusal: str) -> str | None:
 
 
 class Push(list[Any]):
-    """A RESP3 push message: the server sends it outside the order of commands and replies."""
+    """A RESP3 push message, which the server sends out of band rather than as the reply to a command."""
 
 
 class Replies:
-    """An incremental parser for one connection. An error reply becomes a `ReplyError`, and a map a flat list."""
+    """An incremental reply parser. Errors are returned as `ReplyError` objects, and maps are flattened into lists."""
 
     __slots__ = ("_missing", "_open", "_parts")
 

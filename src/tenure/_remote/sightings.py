@@ -1,4 +1,4 @@
-"""`Observer`: keeps a connection to one member of a store with several groups, and reports that member's state."""
+"""`Observer`: monitors one member of a multi-group store over a persistent connection."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 __all__ = ["Contact", "Observer", "Seen", "Sighting"]
 
 INTERVAL_S = 0.25
-USERS_EVERY = 8  # fetch the users once per this many intervals
+USERS_EVERY = 8  # number of polls between fetches of the Redis user list
 READ_BYTES = 1 << 16
 
 
@@ -45,7 +45,7 @@ class Sighting(NamedTuple):
 
     Attributes:
         seen: the member's state.
-        error: why the member is foreign, silent or refusing.
+        error: the reason for a FOREIGN, SILENT or REFUSING state.
         users: a leader's Redis users, as ACL LIST shows them, or None if unknown.
         identity: the cluster identity that the member last reported; see `identity_in`.
         replaced: the replaced clusters that the member knows of.
@@ -62,7 +62,7 @@ class Contact(NamedTuple):
     """The settings with which a member connects to the others as a client.
 
     Attributes:
-        store: the store name that they must report.
+        store: the store name that the other members are expected to report.
         password: the Redis password.
         trust: returns the current TLS context, or None without TLS.
         answer_s: a member that is silent for this long counts as down.
@@ -81,11 +81,12 @@ class Observer:
 
     def __init__(self, address: Address, share: Share, contact: Contact, report: Callable[[Sighting], None]) -> None:
         self._address, self._share, self._contact, self._report = address, share, contact, report
-        self._is_foreign = False  # stays set until a handshake succeeds: going silent does not make an address safe
-        self._identity: int | None = None  # likewise kept while the member is not responding
+        # Both survive a lost connection: a wrong address is still wrong when it stops responding.
+        self._is_foreign = False
+        self._identity: int | None = None
 
     async def run(self) -> None:
-        """Report after each answer and each failure, until the task is cancelled."""
+        """Poll the member until cancelled, and report its state after each response or failure."""
         while True:
             try:
                 await self._follow()
@@ -97,7 +98,7 @@ class Observer:
                 self._fail(seen, reason or f"it replied {error}")
             except (ssl.SSLError, CredentialsError) as error:
                 self._fail(Seen.SILENT if isinstance(error, ssl.SSLEOFError) else Seen.REFUSING, str(error))
-            except Exception as error:  # noqa: BLE001 - nothing may freeze the map, not even a non-Redis reply
+            except Exception as error:  # noqa: BLE001 - monitoring must survive any error, even a non-Redis reply
                 self._fail(Seen.SILENT, str(error) or "it is not responding")
             await asyncio.sleep(INTERVAL_S)
 

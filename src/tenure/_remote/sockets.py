@@ -21,7 +21,7 @@ __all__ = ["Target", "resolve", "resolve_async", "set_options"]
 
 Target: TypeAlias = "tuple[int, Any]"  # a family, and an address for `connect`
 
-KEPT_S = 2.0  # a lookup's result is cached, so that a caller that timed out finds it at its next attempt
+KEPT_S = 2.0  # how long to cache a lookup, so that a caller that timed out can use the result when it retries
 # Keepalives stop firewalls from dropping idle connections, and detect a dead machine within 30 s.
 KEEPALIVE = [
     (getattr(socket, name), value)

@@ -27,14 +27,14 @@ IN_PROGRESS = (0, errno.EINPROGRESS, errno.EWOULDBLOCK, errno.EINTR)
 
 
 class Socket(_socket.socket):
-    """A socket that closes without a `ResourceWarning` when it is collected, as after its event loop was closed."""
+    """A socket that can be garbage collected without a `ResourceWarning`, for example after its event loop closes."""
 
     here: Mark = NOWHERE
 
     def end(self) -> None:
         """Shut down the connection, even if forked children hold copies. A no-op in such a child. Thread-safe."""
         if self.here[0]:
-            try:  # at interpreter exit, the module's globals may be gone
+            try:  # avoid `suppress` and `socket.SHUT_RDWR`: module globals may be gone at interpreter exit
                 self.shutdown(2)  # both directions
             except OSError:
                 pass
@@ -76,7 +76,7 @@ class Stream:
             self._decrypt(self._tls)
 
     def write(self, data: bytes) -> None:
-        """Send the bytes, or keep them in the backlog."""
+        """Send `data`, buffering whatever the socket cannot accept yet."""
         if self._tls is not None:
             self._tls.write(data)
             data = self._outgoing.read()

@@ -3,6 +3,7 @@
     SharedStore -> SocketBackend -> Link -> Attachment --- member.sock ---> Holder (Python threads: handshake, status)
                                                `-------- Channel -------> `local_front.pyx` (writes, fences)
 
-Every process is attached in the same way. One of them, or the keeper, also runs the `Holder`. `succession.py`
-decides when another process takes over as the holder.
+The process that runs the member is the *holder*. It is either an application process or a dedicated helper process,
+the *keeper*. All application processes attach to the member in the same way, including the holder itself.
+`succession.py` decides when another process takes over.
 """

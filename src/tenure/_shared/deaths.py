@@ -1,8 +1,9 @@
 """Release on death (rule 20): the holder releases the locks of an attached process that has died.
 
-The process sends its own pidfd, and a release request for each such lock. Only the pidfd proves a death: a closed
-connection does not, and a stopped process is alive (H54). Each request includes the acquisition's random number, so a
-late request cannot release another owner's lock (H55). If a request is lost, the lock expires with its TTL.
+In advance, the process sends the holder its own pidfd and a release request for each lock that should be freed. Only
+the pidfd proves that the process has died: a live process can close its connection or be suspended (H54). Each request
+includes the acquisition's random id, so a late request cannot release another owner's lock (H55). If a request is lost,
+the lock expires when its TTL runs out.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 
 __all__ = ["FEATURE", "DeathWatch", "has_ended", "pidfd_of", "pidfd_of_parent"]
 
-# Advertised in the handshake, since an older holder would mistake these messages for arguments (H58).
+# The holder advertises this feature in the handshake. An older holder would misread release messages (H58).
 FEATURE = "releases_on_death"
 EXIT_S = 1.0  # a dying process closes its connections shortly before its pidfd reports the exit
 SYS_PIDFD_OPEN = 434
@@ -63,7 +64,7 @@ def has_ended(pidfd: Descriptor, wait_s: float | None = 0) -> bool:
 
 
 class DeathWatch:
-    """Watches one attached process for the holder. Used by the thread that serves that process."""
+    """Detects the death of one attached process. Only the holder's thread for that process may use it."""
 
     def __init__(self) -> None:
         self._pidfd: Descriptor | None = None
@@ -87,7 +88,7 @@ class DeathWatch:
     def follow(self, release: Callable[[bytes], None], is_closing: Callable[[], bool]) -> None:
         """After a disconnect, submit the release requests once the process dies, unless the holder closes first.
 
-        The first wait is synchronous, because a keeper may exit as soon as this connection is gone.
+        Blocks for up to `EXIT_S` before handing off to a thread, since a keeper may exit once this connection is gone.
         """
         if (pidfd := self._pidfd) is None or not self._requests or is_closing():
             return

@@ -1,7 +1,7 @@
 """Descriptors that a forked child closes as soon as it notices the fork (rule A3).
 
-Processes detect each other's exit through closed sockets and released locks. A copy in a child would hide the exit. So
-a descriptor is opened and registered in one step, which `os.fork` cannot interrupt.
+Processes detect each other's exit when sockets close and locks are released, which would not happen while a child held
+an inherited copy. Each descriptor is therefore opened and registered under a lock that also blocks `os.fork`.
 """
 
 from __future__ import annotations

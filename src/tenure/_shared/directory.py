@@ -1,12 +1,12 @@
 """The directory through which a machine's processes find or elect the holder of a member.
 
 The holder takes the *holder lock*, an `flock` on the directory itself, before opening the member, and keeps it until
-the member is closed. Only that process modifies `member.sock`. A separate lock on the data also keeps out processes
-that do not share.
+the member is closed. Only that process modifies `member.sock`. The data has a separate lock, which also excludes
+processes that open it without `shared=True`.
 
-Each attached process holds a read lock on the directory, which tells a new process to expect a takeover. It covers one
-byte, whose offset is the *generation* of the process's last holder. That lets a new holder check whether all processes
-have reattached.
+Each attached process holds a one-byte read lock on the directory. If there is no holder, these locks tell a new process
+that another is about to take over. The byte's offset is the *generation*, a random id, of the holder that the process
+last attached to. A new holder can therefore check whether all processes have reattached.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ from tenure.errors import StorageError
 __all__ = ["NO_GENERATION", "SharedDirectory", "have_all_returned", "new_generation"]
 
 SOCKET = "member.sock"
-NO_GENERATION = 1  # used before the first handshake, and when the holder runs release 3757888
+NO_GENERATION = 1  # used before the first handshake, and when the holder runs the older version 3757888
 FILE_LOCK = struct.Struct("hhqqi4x")  # `struct flock`: type, whence, start, length, pid
 
 
 class SharedDirectory:
-    """A member's directory, held open.
+    """An open handle on a member's directory.
 
     Attributes:
         path: its absolute path, with symlinks resolved.
@@ -56,7 +56,7 @@ class SharedDirectory:
         self._socket = Path(f"/proc/self/fd/{self._handle.fileno()}/{SOCKET}")  # socket paths are limited to 108 bytes
 
     def reopened(self) -> SharedDirectory:
-        """Return the same directory for a forked child, which has closed its parent's descriptor."""
+        """Reopen the directory in a forked child, where the inherited descriptor has been closed."""
         return SharedDirectory(self.path, self.identity)
 
     def unusable(self, error: OSError) -> StorageError:
@@ -65,7 +65,7 @@ class SharedDirectory:
         return StorageError(message, path=str(self.path), errno=error.errno)
 
     def take_holder_lock(self) -> Descriptor | None:
-        """Take the holder lock, or return None if it is taken. Closing all copies of the descriptor releases it."""
+        """Acquire the holder lock, or return None if it is busy. To release it, close all copies of the descriptor."""
         holder_lock = open_directory(self.path, self.identity)
         try:
             fcntl.flock(holder_lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

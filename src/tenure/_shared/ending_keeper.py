@@ -22,7 +22,7 @@ LIMIT_S = 60.0
 
 
 def await_ending_keeper(path: str | os.PathLike[str]) -> None:
-    """Wait until the directory's holder has exited, or is known to keep running."""
+    """Wait until the directory's holder has exited. Returns early if the holder is not shutting down."""
     deadline = monotonic_s() + LIMIT_S
     try:
         directory = SharedDirectory(path)

@@ -35,7 +35,8 @@ def shake_hands(
 ) -> tuple[dict[str, Any], list[Descriptor]]:
     """Perform the handshake, and return the reply and its descriptors. Raises `ConnectionError` if the holder exits.
 
-    If `_host/attached/greeter.pyx` answers for a busy holder, the holder's own reply arrives on `connection` later.
+    If the holder's Python threads are busy, its compiled greeter (`_host/attached/greeter.pyx`) replies instead. In
+    that case, a duplicate reply arrives on `connection` later.
     """
     send(connection, ("attach", (), {"protocol": PROTOCOL, **guest}))
     deadline = monotonic_s() + limit_s
@@ -61,7 +62,7 @@ def shake_hands(
 def ask_greeter(
     connection: socket.socket, directory: SharedDirectory, deadline: float
 ) -> tuple[Any, list[Descriptor]] | None:
-    """Return the greeter's reply, unless the holder answers first. A holder of release 3757888 has no greeter."""
+    """Return the greeter's handshake reply, or None if the holder replies first. Version 3757888 has no greeter."""
     if (second := directory.connect(to_greeter=True)) is not None:
         with second, contextlib.suppress(ConnectionError):
             while not (ready := readable([connection, second], BUSY_MS)) and monotonic_s() < deadline:

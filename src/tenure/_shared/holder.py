@@ -1,7 +1,8 @@
 """`Holder`: runs the member of a shared store, and serves `member.sock`.
 
-Each connection has a thread and carries one request. After `attach` it stays open for as long as both processes use the
-store, so that each notices when the other exits. Writes and fences never pass through here.
+Each connection is served by its own thread and carries one request. After an `attach` request, the connection stays
+open for as long as both processes use the store, so that each notices when the other exits. Writes and read fences
+bypass this module; see `channels.py`.
 
 A running member is never reconfigured. `Holder.hand_over` closes it, and an ordinary takeover reopens it.
 """
@@ -59,7 +60,7 @@ def tenant_for(directory: SharedDirectory, arguments: Mapping[str, Any], channel
 
 
 class Holder:
-    """Runs a shared member in the process that has its directory's holder lock.
+    """Runs a shared member. The process must own the directory's holder lock.
 
     Attributes:
         tenant: runs the member, or the local copy of a PostgreSQL store.
@@ -80,7 +81,7 @@ class Holder:
         self._guests: dict[socket.socket, Guest] = {}
         self._leaving: list[socket.socket] = []  # connections whose process waits in `close` for the member to stop
         self._reason = ""  # why the member is being handed over
-        self._closing_requests: collections.deque[bytes] = collections.deque()  # closing requests of detached processes
+        self._closing_requests: collections.deque[bytes] = collections.deque()  # see `_end_sessions`
         self._ending = threading.Lock()
         self._has_ended = False
         try:
@@ -123,7 +124,7 @@ class Holder:
         checked = monotonic_s()
         while True:
             has_arrival = self._entrance.wait(CHECK_MS)
-            if self.closing or not self._here[0]:  # a greenlet survives a fork
+            if self.closing or not self._here[0]:  # under gevent, this "thread" also runs in forked children
                 return
             try:
                 if has_arrival:
@@ -133,7 +134,7 @@ class Holder:
                     self._reconsider()
                     self._reopen_if_due()
                     self._entrance.restore_socket()
-            except OSError:  # out of descriptors, or the directory is gone too
+            except OSError:  # out of descriptors, or the directory was deleted
                 time.sleep(RETRY_S)
 
     def serve(self, connection: socket.socket) -> None:
@@ -165,7 +166,7 @@ class Holder:
             self._end_sessions()
 
     def _end_sessions(self) -> None:
-        """Drop the stored answers of detached processes. If this fails, the leader drops them a few minutes later."""
+        """Free the responses cached for detached processes. If this fails, the leader frees them in a few minutes."""
         with contextlib.suppress(IndexError, TenureError):
             while self._closing_requests:
                 self.tenant.end_session(self._closing_requests.popleft())
@@ -177,7 +178,7 @@ class Holder:
         )
 
     def _attend(self, connection: socket.socket, guest: Guest) -> None:
-        """Serve an attached process until it leaves, tracking its stores' arguments and its locks to release."""
+        """Serve a process until it detaches. Track its store arguments, and the locks to release if it dies."""
         with self._changed:
             self._send_handshake(connection, guest)
             self._guests[connection] = guest

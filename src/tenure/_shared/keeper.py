@@ -1,7 +1,7 @@
 """The keeper: a process dedicated to holding a member, so that a worker's exit does not pause other processes.
 
-It exits when the last process detaches. If it was given a server to watch, it waits for new workers instead, but
-only while that server runs (rule 19). `keeper_start.py` starts it.
+The keeper normally exits when the last process detaches. Under an application server such as gunicorn, it first waits
+a while for new workers, provided that the server is still running (rule 19). See `keeper_start.py` for how it starts.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ __all__ = ["SIGNALS", "main"]
 
 # A service manager sends these to all processes of a service. The keeper ignores all but SIGTERM.
 SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2}
-MAX_RECORDS = 1000  # log records queued for an attached process to read
+MAX_RECORDS = 1000  # maximum number of log records waiting to be forwarded to an attached process
 MAX_RECORD_CHARACTERS = 6000  # so that a record is sent in a single write
 LAST_REQUESTS_S = 5.0  # the grace period after SIGTERM; a process that stays longer probably did not get the signal
 NEXT_WORKER_S = 30.0  # how long to wait for a new worker after the last process has left
 
 
 class Records(logging.Handler):
-    """Collects the keeper's log records. It drops them rather than block the member."""
+    """Queues the keeper's log records. If the queue is full, records are dropped so that the member never blocks."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -96,13 +96,14 @@ class Keeper(Holder):
         self._idle_until = math.inf
         if connection is self._starter:
             self._awaits_starter = False
-            if guest.build is not None:  # accept the starter's build, since a handover would only start ours again
+            # Treat the starter's build as current. Handing over to that process would only start the same keeper again.
+            if guest.build is not None:
                 self._builds.add(guest.build)
 
     def _forget(self, connection: socket.socket) -> None:
         """Drop a connection.
 
-        The last connection stays open until cleanup is done, because that process's `close()` waits for it to close.
+        The last connection stays open until cleanup is done, because its process waits for EOF in `close()`.
         """
         with contextlib.ExitStack() as afterwards, self._changed:
             if connection is self._starter:
@@ -113,9 +114,9 @@ class Keeper(Holder):
                 if self._may_stay():
                     self._idle_until = monotonic_s() + NEXT_WORKER_S
                     afterwards.callback(os.close, number)
-                    afterwards.callback(self.tenant.expect_end)  # a container may stop with its server (H52)
+                    afterwards.callback(self.tenant.expect_end)  # the whole container may be about to stop (H52)
                     afterwards.callback(self._end_sessions)
-                else:  # the directory is free once this process has exited
+                else:  # leave the socket open until we exit, so that EOF means that the directory is free
                     self._end()
             super()._forget(connection)
 
@@ -136,7 +137,8 @@ class Keeper(Holder):
 
     def _candidates(self) -> list[Guest]:
         candidates = super()._candidates()
-        if self._terminated_at is not None:  # a new keeper in the stopping service would delay the stop again
+        # After SIGTERM, prefer processes in another service. A new keeper in this one would delay its shutdown again.
+        if self._terminated_at is not None:
             candidates = [guest for guest in candidates if self._is_of_another_service(guest)] or candidates
         return [guest for guest in candidates if has_files(guest.build)] or candidates
 
@@ -144,7 +146,7 @@ class Keeper(Holder):
         return guest.service not in (None, self._service)
 
     def _has_outlived_a_witness(self) -> bool:
-        """Whether the member has failed permanently, and a process attached at the time has left.
+        """Whether the member has failed permanently, and a process that was attached at the time has since detached.
 
         The keeper then exits, so that reloading the workers reopens the member, as it would without a keeper.
         """
@@ -213,7 +215,11 @@ def has_files(build: Build | None) -> bool:
 
 
 def main() -> NoReturn:
-    """Run the keeper. Always exits with 0, because gunicorn as PID 1 reaps it and stops on some other statuses."""
+    """Run the keeper.
+
+    The exit status is 0 even after a failure. When gunicorn is PID 1, it reaps the keeper as if it were a worker, and
+    certain nonzero statuses would make it shut down.
+    """
     if len(sys.argv) != 2 or not stat.S_ISSOCK(os.fstat(0).st_mode):
         sys.exit("tenure starts the keeper automatically. To run a member as a server, use `tenure serve`.")
     try:

@@ -1,8 +1,8 @@
-"""Starts the keeper, in the process that has the holder lock on the directory.
+"""Starts the keeper process. The caller must own the directory's holder lock.
 
-That process sends the holder lock and the member's arguments to the keeper's standard input, a socket, and then
-attaches over that socket. So no password appears in a command line, and a keeper never waits for a first client. The
-keeper has its starter's environment and working directory, so that relative paths keep their meaning.
+The keeper's standard input is a socket. The caller sends it the holder lock and the member's arguments, and then
+attaches over the same socket. This keeps passwords off the command line, and gives the keeper a client from the start.
+The keeper inherits the caller's environment and working directory, so relative paths still work.
 """
 
 from __future__ import annotations
@@ -38,7 +38,8 @@ logger = get_logger("tenure.sharing")
 def start_keeper(directory: SharedDirectory, holder_lock: Descriptor, plan: Plan, *, outlives: bool) -> socket.socket:
     """Start a keeper and return a connection to it. The connection closes if the keeper cannot open the member.
 
-    With `outlives`, the keeper treats this process's parent as the server, and waits for new workers while it runs.
+    If `outlives` is true, the keeper waits for new workers after the last one exits, unless the application server
+    (this process's parent) has exited too.
 
     Raises:
         OSError: no keeper can be started.
@@ -66,7 +67,7 @@ def start_keeper(directory: SharedDirectory, holder_lock: Descriptor, plan: Plan
 
 
 def reap(process: subprocess.Popen[bytes], path: Path) -> None:
-    """Wait for the keeper to exit, and log any signal that killed it, which only its parent can see."""
+    """Wait for the keeper to exit, and log a warning if a signal killed it. Only its parent can find that out."""
     if (status := process.wait()) < 0:
         name = next((sig.name for sig in signal.Signals if sig == -status), f"signal {-status}")
         logger.warning("the keeper of %s, process %d, was killed by %s", path, process.pid, name)
@@ -75,7 +76,7 @@ def reap(process: subprocess.Popen[bytes], path: Path) -> None:
 def spawn(python: str, path: Path, private_end: socket.socket) -> subprocess.Popen[bytes]:
     """Start the keeper process with `private_end` as its standard input, and close that socket.
 
-    No other thread may fork during this call: `Popen` waits for all copies of a pipe to close, including a worker's.
+    No other thread may fork during this call. The child would inherit a pipe on which `Popen` waits for EOF.
     """
     with private_end:  # use a copy: gevent's `Popen` forks, which would close the original in the child
         theirs = private_end.dup()
@@ -83,7 +84,7 @@ def spawn(python: str, path: Path, private_end: socket.socket) -> subprocess.Pop
         return subprocess.Popen(
             [python, "-P", "-m", "tenure.keeper", path],
             stdin=theirs.fileno(),
-            stdout=subprocess.DEVNULL,  # with an inherited pipe, its reader would block until the keeper exits
+            stdout=subprocess.DEVNULL,  # an inherited pipe would not reach EOF until the keeper exits
             stderr=subprocess.DEVNULL,
             env=os.environ | {"PYTHONPATH": search_path(), "PYTHONWARNINGS": "ignore"},
             start_new_session=True,
@@ -91,7 +92,7 @@ def spawn(python: str, path: Path, private_end: socket.socket) -> subprocess.Pop
 
 
 def interpreter() -> str:
-    """Return the program that runs the keeper. Raises `OSError` if there is none."""
+    """Return the path of the Python interpreter for the keeper. Raises `OSError` if none is found."""
     if not getattr(sys, "frozen", False):
         if Path(sys.executable or "").name.startswith("python"):
             return sys.executable
@@ -106,8 +107,8 @@ def interpreter() -> str:
 def search_path() -> str:
     """Build the keeper's PYTHONPATH from `sys.path`, so that it imports the same tenure.
 
-    A server has imported much of the standard library before it adds the project's folder. The keeper has not, so the
-    library is placed before any folder that would hide one of its modules, as a project's `queue.py` does.
+    The standard library goes before any directory that would shadow one of its modules, for example with a `queue.py`.
+    Application servers tolerate such files, because they import the real modules before adding the project to the path.
     """
     paths = list(map(os.path.abspath, sys.path))
     library = [str(Path(os.__file__).parent), *(path for path in paths if path.endswith("lib-dynload"))]

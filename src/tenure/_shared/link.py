@@ -1,13 +1,14 @@
 """`Link`: keeps a process attached to the member of a directory, whichever process holds it.
 
-A thread attaches, waits for the holder to exit, and attaches again. If it finds no holder, it takes the holder lock. A
-process that is opening the store then holds the member itself, unless `keeper_first` is set (rule 18). A process that
-has lost its holder starts the keeper, even if no call is waiting, since the group needs its member. A process's stores
-for one directory share one link, which reports their arguments to the holder.
+A thread attaches to the holder, waits for it to exit, and attaches to the next one. If there is no holder, the thread
+takes the holder lock. When the store is first opened, this process then runs the member itself, unless `keeper_first`
+is set (rule 18). If a previous holder has exited, the thread starts a keeper process instead. It does so even if no
+call is waiting, because the rest of the group depends on the member. All stores that a process opens on the same
+directory share one link, which reports their arguments to the holder.
 
-uWSGI's master must not run threads, so it can neither hold nor watch the member. It starts the keeper right away, and
-callers do the thread's work. gunicorn's main process also starts the keeper right away under gevent, since its threads
-are then greenlets that stop running once the application is loaded.
+The uWSGI master must not run threads, so it starts a keeper immediately, and callers drive the link themselves. Under
+gevent, gunicorn's main process also starts a keeper immediately, because its threads are really greenlets, which stop
+running once the application is loaded.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ logger = get_logger("tenure.sharing")
 POLL_S = 0.005  # the poll interval while another process opens or closes the member
 RETRY_S = 0.5  # the delay after failing to open the member
 TURNED_AWAY_S = 0.1
-LAST_STEPS_S = 0.1  # the time for a thread to exit after its function has returned
+LAST_STEPS_S = 0.1  # how long to wait for a thread to exit after its function has returned
 YIELD_S = 2.0  # how long to let better-suited processes take over; limited, since they may all be suspended
 HANDSHAKE_S = 120.0  # the handshake timeout; long, because a keeper loads the data first
 
@@ -66,14 +67,14 @@ class Link:
 
     Attributes:
         attachment: the current attachment, or None during a takeover.
-        handshake: the latest holder's handshake, whose arguments pass to the next holder. Initially empty.
+        handshake: the latest holder's handshake reply; initially empty. The next holder reuses the arguments in it.
         last_error: why the last attempt to attach or to open the member has failed.
         delay: why the handshake has not completed yet; empty if there is no holder.
         diagnosis: the holder's cached explanation of a timeout, as (expiry, text).
         opening: whether this process is opening the member now.
         here: `here[0]` is true only in the process that created the link.
         has_no_thread: whether callers must drive the link with `tend`.
-        keeper_first: whether to start a keeper from the outset, which may outlive this process.
+        keeper_first: whether to run the member in a keeper from the start. That keeper may outlive this process.
     """
 
     def __init__(
@@ -151,7 +152,7 @@ class Link:
             attachment.releases.send([request], is_wanted=is_wanted)
 
     def obstacle_to_release(self) -> str | None:
-        """Return why the holder would not release this process's locks after its death, if that is known."""
+        """Explain why this process's locks would not be released if it died. Returns None if no reason is known."""
         if (attachment := self.attachment) is None:
             return None
         if self._holder is not None:
@@ -169,7 +170,7 @@ class Link:
         return distinct
 
     def _report(self) -> None:
-        """Send changed arguments to the holder. Skipped for release 3757888, which treats any message as a close."""
+        """Send changed arguments to the holder, unless it runs version 3757888, which disconnects on any message."""
         with self._reporting:
             attachment, requests = self.attachment, self._distinct_requests()
             if attachment is not None and "generation" in attachment.handshake and requests != self._reported:
@@ -178,7 +179,7 @@ class Link:
                     self._reported = requests
 
     def _run(self) -> None:
-        while self.here[0]:  # a greenlet survives a fork
+        while self.here[0]:  # under gevent, this "thread" also runs in forked children
             if (attachment := self.attachment) is not None:
                 blocked = block_uwsgi_signals()
                 attachment.follow()
@@ -263,8 +264,10 @@ class Link:
             return Plan.from_plain(planned)
         if not self.handshake:
             return Plan(self._arguments)
-        running = Plan.from_plain(self.handshake["arguments"]).arguments  # a keeper of release 3757888 echoes the plan
-        own = merged(running, list(self._requests))  # the old arguments may refer to a deleted deployment's files
+        # A keeper on the older version 3757888 includes the plan in its arguments, so strip it.
+        running = Plan.from_plain(self.handshake["arguments"]).arguments
+        # Fall back on this process's arguments, since the old ones may refer to files from a deleted deployment.
+        own = merged(running, list(self._requests))
         return Plan(running, own if differences(own, running) else None, refusal=self.handshake.get("refusal"))
 
     def _yields(self) -> bool:
@@ -306,7 +309,7 @@ class Link:
             attachment = Attachment(
                 connection, *shake_hands(connection, self.directory, vars(guest), limit_s), asked_ns
             )
-            # A keeper of release 3757888 never hands over. It exits only when no process counts as attached.
+            # A keeper on the older version 3757888 never hands over. It exits only when no process counts as attached.
             if pid and "generation" not in attachment.handshake and is_keeper(pid):
                 attachment.release_keeper()
                 self._connection = attachment.connection
@@ -355,15 +358,15 @@ class Link:
             self._run()
             return
         self._join(limit_s)
-        if self._connection is not None:  # a stopped holder does not answer
+        if self._connection is not None:  # a suspended holder would never close its end
             hang_up(self._connection)
         self._join(None)
 
     def _join(self, limit_s: float | None) -> None:
         """Join the thread, even from a signal handler that has interrupted another join.
 
-        Before Python 3.13, `join` briefly takes the finished thread's lock, and a handler may run while it is held. By
-        then `threading` no longer lists the thread.
+        Before Python 3.13, `join` briefly takes the finished thread's lock, so a nested join could deadlock. This can
+        only happen once the thread has left `threading.enumerate()`, so use a short timeout in that case.
         """
         self._thread.join(limit_s if self._thread in threading.enumerate() else LAST_STEPS_S)
 
@@ -393,7 +396,8 @@ class Links:
     ) -> Link:
         """Get or create the link for `directory`, and register one more store with it.
 
-        `keeper` selects whether the member runs in its own process from the start. None means only in server workers.
+        `keeper` says whether to run the member in its own process from the start. If None, it defaults to true in the
+        workers of an application server.
         """
         ending.watch_sigterm()
         with self.lock:

@@ -1,7 +1,7 @@
 """Messages on `member.sock`: a size, a pickle, and optional file descriptors.
 
-A pickle may contain only plain data, tenure's errors and the records of `tenure.engine.protocol`, so that reading a
-message runs no code of the sender's choice.
+A pickle may contain only plain data, tenure's exceptions and the record types in `tenure.engine.protocol`, so that a
+sender cannot make the receiver execute arbitrary code.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ __all__ = [
 
 PROTOCOL = 1  # the version of these messages and of channels; bump it only for incompatible changes
 SIZE_BYTES = 4
-ERROR = -1  # the channel reply code for an answer that holds a framed exception
+ERROR = -1  # channel reply code: the payload is an exception, encoded by `framed`
 MAX_DESCRIPTORS = 8
 RECORDS = (Change, Fraction, MemberChange, MemberInfo, Membership, Notice, PeerInfo, State, Status)
 ERRORS = [item for item in vars(errors).values() if isinstance(item, type) and issubclass(item, errors.TenureError)]

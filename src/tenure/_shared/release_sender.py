@@ -1,4 +1,4 @@
-"""`ReleaseSender`: the attached process's side of release on death; see `deaths.py`."""
+"""`ReleaseSender`: tells the holder which locks to release if this process dies. See `deaths.py`."""
 
 from __future__ import annotations
 

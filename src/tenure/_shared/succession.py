@@ -1,4 +1,4 @@
-"""Decides which arguments a member's next holder gets, and which processes start it. Stateless and non-blocking.
+"""Chooses the arguments for a member's next holder, and the processes that may start it. Stateless and non-blocking.
 
 Each attached process reports its build and its open stores' arguments to the holder. From these, the holder decides
 whether to hand the member over, and what to tell the processes when it closes. Everything is sent as plain data, since
@@ -42,11 +42,11 @@ def this_service() -> str:
 
 @dataclasses.dataclass
 class Guest:
-    """The holder's record of an attached process. Release 3757888 sends only `takes_records`.
+    """The holder's record of an attached process. The older version 3757888 sends only `takes_records`.
 
     Attributes:
-        takes_records: whether it has a thread that logs the keeper's records and detects the holder's exit.
-        last_word: the request that ends its session.
+        takes_records: whether the process has a thread that receives the keeper's logs and detects the holder's exit.
+        last_word: the request that closes the process's deduplication session after it detaches.
     """
 
     takes_records: bool = True
@@ -57,7 +57,7 @@ class Guest:
 
     @property
     def opened_ns(self) -> int:
-        """When its newest store was opened."""
+        """When the process last opened a store, in Unix nanoseconds."""
         return max((opened_ns for opened_ns, _ in self.requests or ()), default=0)
 
 
@@ -98,7 +98,7 @@ def merged(running: Mapping[str, Any], requests: Iterable[Request]) -> dict[str,
 
 
 def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
-    """Return a plan to change the member's arguments, or None if they match or a process needs the current ones."""
+    """Return a plan to change the member's arguments. None if nothing would change, or a process needs the old ones."""
     if any(guest.requests is None for guest in guests):
         return None
     requests = [request for guest in guests for request in guest.requests or ()]

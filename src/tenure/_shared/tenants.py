@@ -1,4 +1,4 @@
-"""The `Tenant` protocol for what a holder runs, and its implementation for a Raft member."""
+"""`Tenant`: the interface to the store that a holder runs. `MemberTenant` implements it for a Raft member."""
 
 from __future__ import annotations
 
@@ -51,13 +51,13 @@ ENGINE_CHANGES = {
     "transfer_leadership",
 }
 
-RELEASE_S = 0.5  # a dying holder may lose the holder lock a moment before its lock on the data
+RELEASE_S = 0.5  # how long to wait for the data lock, which a dying holder may release just after the holder lock
 RETRY_S = 0.02
 LAST_WORD_S = 0.25  # how long a closing holder waits for the group to end a session
 
 
 class Tenant(Protocol):
-    """The store that a holder runs. It serves the channels from the holder's listener until closed. Thread-safe.
+    """The store that a holder runs. It serves requests from attached processes until it is closed. Thread-safe.
 
     Attributes:
         exporter: shares the store's memory, or None if that is not possible.
@@ -78,7 +78,7 @@ class Tenant(Protocol):
         """Receive the arguments of all open stores, newest first."""
 
     def end_session(self, last_word: bytes) -> None:
-        """Submit the closing request of a process that has detached."""
+        """Close a detached process's deduplication session by submitting its final request, `last_word`."""
 
     def failure(self) -> str | None:
         """Return the cause if the tenant has failed and should be reopened now, otherwise None."""
@@ -87,7 +87,7 @@ class Tenant(Protocol):
         """Whether the tenant has failed permanently, so that `failure` will never ask to reopen it."""
 
     def expect_end(self) -> None:
-        """Prepare to be stopped: keep serving, but give up anything that other machines would have to wait for."""
+        """Prepare for shutdown. Keep serving, but give up anything (like leadership) that could stall other hosts."""
 
     def close_endpoints(self) -> None:
         """Free the tenant's ports for a successor."""
@@ -97,7 +97,7 @@ class Tenant(Protocol):
 
 
 def exporter_of(machine: KeyValueMachine) -> tuple[Exporter | None, str]:
-    """Return a tenant's `exporter` and `not_exported`."""
+    """Return an exporter for the store's memory (None on failure), and the reason to report if it is not shared."""
     try:
         return Exporter(machine), "the member is not running"
     except OSError as error:

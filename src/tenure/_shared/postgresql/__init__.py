@@ -1,4 +1,4 @@
-"""`shared=True` for PostgreSQL. The only difference is that the holder runs an `Instance` instead of a member.
+"""Implements `shared=True` for PostgreSQL stores. The holder runs a PostgreSQL `Instance` instead of a Raft member.
 
 The processes find each other through a temporary directory that holds only the socket.
 """

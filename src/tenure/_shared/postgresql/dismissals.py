@@ -1,7 +1,8 @@
 """Removes an attached process's requests from a lock's queue when the process stops renewing that lock.
 
-A Raft leader does this itself (`_store/locks.pxd`). A PostgreSQL instance queues its own callers, and would otherwise
-grant the lock to a frozen worker once for each queued request. Runs only on the background thread.
+Otherwise, a frozen worker would be granted the lock once for each of its queued requests. In a Raft group, the leader
+takes care of this (`_store/locks.pxd`), but with PostgreSQL each instance keeps its own queue. This code runs only on
+the background thread.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ __all__ = ["Dismissals"]
 
 
 def process_of(lock: LockRequest) -> bytes:
-    """Identify the requesting process by the request's note, without the trailing number."""
+    """Return the part of the request's note that identifies its process, by stripping the trailing number."""
     return lock.tail.rstrip(b"\x80\0")
 
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["SECRETS", "CopyArguments", "RendezvousDirectory"]
 
-# Names ending in _password are hidden in messages.
+# These parameters are renamed because messages hide the value of any argument whose name ends in _password.
 SECRETS = {"password": "postgresql_password", "sslpassword": "key_password"}
 FILES = ("passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert")
 FILE_VARIABLES = {"PGSERVICEFILE", "PGSYSCONFDIR", *(f"PG{name.upper()}" for name in FILES)}
@@ -34,7 +34,7 @@ def absolute(path: str) -> str:
     """Make a libpq path absolute, leaving its special values unchanged."""
     if path in {"", "system"} or path.startswith("/"):
         return path
-    return os.path.abspath(path)  # noqa: PTH100 - keep symlinks, which a certificate renewal replaces
+    return os.path.abspath(path)  # noqa: PTH100 - do not resolve symlinks: certificate renewal repoints them
 
 
 class CopyArguments(NamedTuple):
@@ -44,7 +44,7 @@ class CopyArguments(NamedTuple):
     timeout_s: float
 
     def plain(self) -> dict[str, Any]:
-        """Return the arguments as data that means the same in any process and working directory."""
+        """Convert the arguments to plain data that another process can use, whatever its working directory."""
         address, prefixes, pause_s, may_create, _ = self.terms  # each process polls for itself
         if address.parameters is None:
             raise refuse("shared", NO_FUNCTION)
@@ -69,7 +69,7 @@ class CopyArguments(NamedTuple):
         return cls(terms, given["timeout_s"])
 
     def digest(self) -> str:
-        """Hash the arguments that must match to share a copy. Omits passwords, since `ps` shows the hash."""
+        """Hash the arguments that processes must agree on to share a copy. Omits passwords, as `ps` shows the hash."""
         given = self.plain()
         variables = sorted(
             (name, absolute(value) if name in FILE_VARIABLES else value)
@@ -77,7 +77,7 @@ class CopyArguments(NamedTuple):
             if name.startswith("PG") and name != "PGPASSWORD"
         )
         text = ascii((sorted(given["postgresql"].items()), variables, given["name"], given["read_mostly"]))
-        # Include these two arguments, so that we never attach to a holder of release 01a181e4, which ignores them.
+        # The older version 01a181e4 ignores these two arguments. Hashing them keeps us from attaching to its holder.
         text += "".join(ascii(given[name]) for name in ("postgresql_password_file", "create") if name in given)
         return hashlib.sha256(text.encode()).hexdigest()[:32]
 

@@ -107,7 +107,7 @@ class SharedCopyMonitor(MappedMonitor):
         return ()
 
     def state_hash(self) -> int:
-        """See `Monitor`. Needs a fence, as `count` does."""
+        """See `Monitor`. Like `count`, this first brings the copy up to date."""
         self.backend.fence(None)
         return super().state_hash()
 
