@@ -41,7 +41,7 @@ def new_id() -> int:
 
 def too_large(size: int) -> TooLarge:
     """Return the error for a request of `size` bytes, which exceeds the limit."""
-    message = f"a write and the data it produces are limited to {MAX_VALUE_BYTES} bytes; the request is {size} bytes"
+    message = f"the request ({size} bytes) or the data it would write exceeds the limit of {MAX_VALUE_BYTES} bytes"
     return TooLarge(message, size_bytes=size, limit_bytes=MAX_VALUE_BYTES)
 
 
@@ -133,7 +133,7 @@ class Call:
         if status == Status.TOO_LARGE:
             return too_large(len(self.request))
         if status == Status.MALFORMED:
-            return InvalidArgument("the store does not understand the request")
+            return InvalidArgument("the request is malformed or not supported")
         if status == Status.NO_MEMORY:
             return Refused("an instance ran out of memory while executing the request: add memory, or delete keys")
         return Timeout(PAUSED) if status == Status.PAUSED else late_error("", is_sent=False)

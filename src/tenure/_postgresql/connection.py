@@ -132,7 +132,7 @@ class Connection:
 
     async def _wait(self, silence_s: float) -> None:
         if not await self._nap.take(silence_s):
-            raise Silence(f"the server has not answered for {silence_s:.0f} s: {UNREACHABLE}")
+            raise Silence(f"the server has not responded for {silence_s:.0f} s: {UNREACHABLE}")
         self._pq.consume_input()
 
     def _notice(self) -> None:

@@ -110,7 +110,7 @@ def of_connecting(text: str, state: str = "") -> ServerError:
             f"TLS cannot be used as configured ({detail}): correct sslmode or the certificates", InvalidArgument
         )
     if "too many" in text or "connection slots" in text or "no more connections" in text or state == "53300":
-        return ServerError(f"the server has no free connection ({detail}): use shared=True, or a pooler")
+        return ServerError(f"the server has no free connections ({detail}): use shared=True or a connection pooler")
     if "hot standby mode" in text:
         return ServerError(STANDBY)
     return ServerError(f"the server cannot be reached ({detail}): {UNREACHABLE}")
@@ -152,7 +152,7 @@ def of_statement(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
     if state == "53100":
         return ServerError(f"the server's disk is full ({detail}): free up disk space", DiskFull, known_state)
     if state == "42501":
-        return ServerError(f"a permission is missing ({detail}): {GRANT}", Unauthorized, known_state)
+        return ServerError(f"a required permission is missing ({detail}): {GRANT}", Unauthorized, known_state)
     if state == READ_ONLY:
         remedy = "after a switchover, point the address at the new primary; otherwise make the database writable"
         return ServerError(f"the database is read-only ({detail}): {remedy}", Refused, known_state)

@@ -22,7 +22,7 @@ __all__ = ["CREATED", "Installer"]
 logger = get_logger("tenure.postgresql")
 
 CREATED = "%s was created, and is empty. If you meant to restore it, drop the schema %s first, and use create=False"
-FORBIDDEN = "it does not exist, and create=False forbids creating it: restore it, or run the SQL printed by `{}`"
+FORBIDDEN = "the store does not exist and create=False is set: restore it, or run the SQL printed by `{}`"
 GONE = "the store's schema has disappeared: restore it, or restart this process to create an empty store"
 EMPTY = (
     "the store's tables are empty: if a restore is in progress, wait for it to finish; "

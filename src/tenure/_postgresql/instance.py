@@ -56,11 +56,11 @@ BACK_OFF_S = 0.2  # delay after the server rejects an append
 DUTY_BACK_OFF_S = 2.0  # delay after a rejected maintenance row; exceeds the retry delay, so that reads can run
 ABSENCE_S = 30.0  # after this long without a reply, the primary may have changed and changed back (rule 28)
 NO_EPOCH = (
-    "the server rejects writes and lacks rows that this instance has already seen: point the address at the primary, "
-    "make the server writable, or restart this process"
+    "the server is rejecting writes, and its log lacks rows that this instance has already seen: "
+    "point the address at the primary, make the server writable, or restart this process"
 )
 LEASE_WAIT = (
-    "writes are delayed by 1.1 s if they are under a read_mostly prefix or the database server has just changed: "
+    "a write waits 1.1 s if its key has a read_mostly prefix, or if the database server has just changed: "
     "use a timeout of 2 s or more"
 )
 REMEMBERED_S = 1.0  # timeout messages mention an error for this long, even if the server has recovered
@@ -214,7 +214,7 @@ class Instance:
             )
         except Unknown as unknown:
             address = str(self.terms.address)
-            message = f"{address} has {unknown}, which this release of tenure cannot read: upgrade this instance"
+            message = f"{address} contains {unknown}, which this release of tenure cannot read: upgrade this instance"
             problems.log(logger, logging.ERROR, "%s", message)
             self._stop(lambda: NewerFormat(message, path=address, found=FORMAT + 1, supported=FORMAT))
         return 0.0

@@ -222,7 +222,7 @@ class Row:
     def decode(cls, body: bytes) -> Row:
         """Parse a stored row. Raises `Unknown` if the row is damaged or needs a later release."""
         if body[:1] != b"\1":
-            raise Unknown(f"the format {int.from_bytes(body[:1])}")
+            raise Unknown(f"a row in format {int.from_bytes(body[:1])}")
         try:
             row, offset = cls(*HEAD.unpack_from(body)[1:]), HEAD.size
             while offset < len(body):

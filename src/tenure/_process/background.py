@@ -50,9 +50,7 @@ T = TypeVar("T")
 IDLE_S = 3.0  # a thread exits after this long without work
 STAND_IN_S = 0.01  # how long a helper waits for the background thread to go to sleep
 NO_DESCRIPTOR_S = 0.02  # the delay between attempts to create the event loop
-ON_ITS_OWN_THREAD = (
-    "a finaliser cannot wait for the store when the garbage collector runs it on tenure's background thread"
-)
+ON_ITS_OWN_THREAD = "a finaliser cannot wait for a store operation while it is running on tenure's background thread"
 
 start_new_thread = unpatched("_thread", "start_new_thread")
 sleep = unpatched("time", "sleep")

@@ -98,7 +98,7 @@ class Holder:
                 raise
             self._start(Plan(plan.fallback, refusal=(plan.arguments, plan.newest_ns, str(error))))
             logger.error(
-                "the member of %s is ignoring some processes' arguments (%s), since it failed to open with them: %s",
+                "the member of %s could not be opened with the requested arguments (%s) and is ignoring them: %s",
                 self._directory.path,
                 ", ".join(differences(plan.arguments, plan.fallback)),
                 error,
@@ -306,7 +306,7 @@ class Holder:
         try:
             self.close()
         except Timeout:
-            logger.exception("the member of %s has not stopped", self._directory.path)
+            logger.exception("the member of %s did not stop in time", self._directory.path)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """Close the member and release the holder lock, then disconnect the processes so that one takes over."""

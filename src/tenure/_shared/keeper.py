@@ -160,14 +160,14 @@ class Keeper(Holder):
         if self._awaits_starter:
             return None
         if self._has_outlived_a_witness():
-            return "it has failed, and a process that was attached when it failed has since detached"
+            return "it has failed, and one of the processes using it has since detached"
         candidates = self._candidates()
         if self._terminated_at is not None and (
             any(map(self._is_of_another_service, candidates)) or monotonic_s() > self._terminated_at + LAST_REQUESTS_S
         ):
             return "its keeper received SIGTERM"
         if not has_files(this_build()) and any(has_files(guest.build) for guest in candidates):
-            return "the installation of tenure that its keeper was running was deleted"
+            return "its keeper's installation of tenure was deleted"
         is_obsolete = all(guest.build not in (None, *self._builds) for guest in self._guests.values())
         if candidates and is_obsolete and have_all_returned(self._holder_lock, self._generation):
             return "no attached process runs the same installation of tenure as its keeper"

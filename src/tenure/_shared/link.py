@@ -158,7 +158,7 @@ class Link:
         if self._holder is not None:
             return "this process holds the member itself; pass keeper=True to tenure.open"
         if attachment.releases is None:
-            return "the store is in PostgreSQL, or an older release holds its member"
+            return "the store is in PostgreSQL, or the process that holds its member runs an older release of tenure"
         return "the kernel or a sandbox does not allow pidfd_open" if attachment.releases.lacks_pidfd else None
 
     def _distinct_requests(self) -> list[Request]:
@@ -336,7 +336,7 @@ class Link:
             try:
                 self._holder.close(**self._how_to_close)
             except Timeout:
-                logger.exception("the member of %s has not stopped", self.directory.path)
+                logger.exception("the member of %s did not stop in time", self.directory.path)
             self._holder = None
             if not self.closed:  # reference cycles would keep the old engine's memory while the keeper loads
                 gc.collect()

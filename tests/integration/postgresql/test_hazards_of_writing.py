@@ -157,7 +157,7 @@ def test_p06_an_older_release_leaves_a_newer_post_alone(site, monkeypatch, broke
 @pytest.mark.parametrize(
     ("later", "named"),
     [
-        (lambda body: b"\2" + body[1:], "the format 2"),
+        (lambda body: b"\2" + body[1:], "a row in format 2"),
         (lambda body: body + rows.RECORD.pack(99, 0), "a record of kind 99"),
         (lambda body: body + rows.RECORD.pack(rows.Record.EFFECTS, 3) + b"\1\1\x7f", "unknown kind of effect"),
         (lambda body: body + rows.RECORD.pack(200, 3) + b"new", None),

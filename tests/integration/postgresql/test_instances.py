@@ -279,7 +279,7 @@ def test_a_function_makes_each_connection(site):
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
-        ({"read_mostly": "flags/"}, "not a list"),
+        ({"read_mostly": "flags/"}, "expected a list"),
         ({"read_mostly": ["ten"]}, "overlaps"),
         ({"read_mostly": [""]}, "overlaps"),
         ({"read_mostly": [f"p{number}/" for number in range(65)]}, "at most 64"),

@@ -97,7 +97,7 @@ class SharedCopyMonitor(MappedMonitor):
             headline, facts, needs_attention = self.backend.ask_holder("overview", timeout=4 * ANSWER_S)
         except TenureError as error:
             return Overview("The copy is moving to another process", [("Cause", str(error))], needs_attention=True)
-        holder = ("Copy", f"shared, and held by process {self.backend._link.handshake['pid']} of this machine")
+        holder = ("Copy", f"shared, and held by process {self.backend._link.handshake['pid']} on this machine")
         return Overview(headline, [*facts, holder], needs_attention)
 
     def metrics(self) -> Sequence[Metric]:
