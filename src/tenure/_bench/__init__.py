@@ -1,1 +1,1 @@
-"""The measuring code behind `tenure bench` and the scripts in `benchmarks/`."""
+"""The benchmark code used by `tenure bench` and the scripts in `benchmarks/`."""

@@ -52,7 +52,7 @@ class BareMember:
         self.sockets = [socket.create_connection(("127.0.0.1", port), timeout=10) for port in ports]
 
     def start(self, peers: int) -> None:
-        """Accept the peers' connections, which must arrive in the order of `dial`, and start the host."""
+        """Accept the peers' connections and start the host. Peers must connect in the order passed to `dial`."""
         accepted = [self.listener.accept()[0] for _ in range(peers)]
         for sock in [*self.sockets, *accepted]:
             sock.setblocking(False)
@@ -92,7 +92,7 @@ class BareCluster:
                 self.members.append(Remote(name, BareMember, str(directory / name), payload_bytes))
             leader, *followers = self.members
             ports = [int(member.call("port")) for member in self.members]
-            # Followers dial one after the other, so the leader accepts them in the order in which it dialled.
+            # The followers connect one at a time, so that the leader's incoming and outgoing sockets pair up.
             leader.call("dial", ports[1:])
             for follower in followers:
                 follower.call("dial", ports[:1])
@@ -104,7 +104,7 @@ class BareCluster:
 
     @property
     def processes(self) -> list[int]:
-        """Process ids, the leader's first."""
+        """The members' process ids, starting with the leader's."""
         return [member.pid for member in self.members]
 
     def reads(self, count: int) -> Any:

@@ -29,7 +29,7 @@ def compare(
     """Compare ReadIndex latency and write throughput with and without a secret.
 
     Args:
-        plain: members without a secret.
+        plain: a running cluster that does not use encryption.
         directory: where the encrypted cluster keeps its files.
         payload_bytes: the size of a written value.
         rounds: the maximum number of rounds.

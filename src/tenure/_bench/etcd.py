@@ -2,7 +2,7 @@
 
 Both clusters use the same machine and disk, and sync every write on a quorum before they reply. Each is driven over
 its own protocol by a C client with the same number of connections. For this load, etcd's fastest interface is the v2
-keys API; if that is unavailable, gRPC is used. The comparison is skipped if a program is missing.
+keys API, with gRPC as the fallback. The comparison is skipped if etcd or a load generator is not installed.
 """
 
 from __future__ import annotations
@@ -39,7 +39,10 @@ def missing() -> str | None:
 
 
 def missing_for_writes() -> str | None:
-    """Return the reason to skip `compare`, or None. The JSON gateway is too slow to be a fair fallback."""
+    """Return the reason to skip `compare`, or None.
+
+    A fair comparison needs gRPC or the v2 keys API, because etcd's JSON gateway is much slower.
+    """
     if (skip_reason := missing()) or shutil.which("h2load"):
         return skip_reason
     version = etcd_cluster.installed_version()

@@ -1,11 +1,11 @@
 """Generates load on etcd's leader through each of its interfaces, using C clients.
 
-    gRPC                    `h2load`    what etcd's own clients speak
-    the JSON gateway        `wrk`       the same API, translated by the member at some cost
-    the keys API of v2      `wrk`       writes only; its store is in memory, and etcd 3.6 has removed it
+    gRPC            `h2load`    the protocol that etcd's own clients use
+    JSON gateway    `wrk`       the same API, with the overhead of translating from JSON
+    v2 keys API     `wrk`       only used for writes; backed by an in-memory store, and removed in etcd 3.6
 
-`h2load` repeats one message, so every request through gRPC names the same key. That is also the default of etcd's own
-benchmark. The other interfaces get random keys.
+`h2load` repeats a single message, so all gRPC requests use the same key, as etcd's own benchmark does by default.
+Requests to the other interfaces use random keys.
 """
 
 from __future__ import annotations

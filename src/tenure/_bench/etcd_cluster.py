@@ -20,7 +20,8 @@ __all__ = ["Members", "installed_version", "leads", "metric", "offers_keys_api",
 
 START_LIMIT_S = 30.0
 ANSWER_S = 10.0
-ELECTION_TIMEOUT_MS = 3000  # with etcd's default of 1000, a slow disk sync ends the term and fails pending calls
+# With etcd's default of 1000 ms, a slow disk sync can trigger an election, which makes pending calls fail.
+ELECTION_TIMEOUT_MS = 3000
 KEYS_API_REMOVED_IN = (3, 6)
 
 

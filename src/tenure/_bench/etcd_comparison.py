@@ -1,8 +1,8 @@
 """Compares reads, writes, transactions and watches with a three-member etcd cluster.
 
-Both use the same disk, are linearizable, and sync each write on a quorum. The load comes from C clients:
-`redis-benchmark` for tenure, and `h2load` over gRPC for etcd, or else `wrk` over its JSON gateway. The watchers are
-written in Python. tenure's runs in the leader's process, and etcd's uses the gateway.
+Both clusters use the same disk, are linearizable, and sync each write on a quorum. The load comes from C clients:
+`redis-benchmark` for tenure, and `h2load` over gRPC for etcd (or `wrk` over the JSON gateway if `h2load` is missing).
+Watches are measured from Python, inside the leader's process for tenure and through the JSON gateway for etcd.
 """
 
 from __future__ import annotations
@@ -48,10 +48,11 @@ return redis.call('SET', KEYS[1], ARGV[1])
 
 @dataclass(frozen=True, slots=True)
 class Effort:
-    """The size of a run."""
+    """Settings that control how long the benchmark runs."""
 
     rounds: int = 5
-    limit_s: float = 8.0  # per kind of request; no new round starts after this
+    # The time limit for each kind of request. No new round starts once it has passed.
+    limit_s: float = 8.0
     scale: float = 1.0  # multiplies the requests per round; at 1, a round takes about a second
     watched: int = 300
 
@@ -59,8 +60,8 @@ class Effort:
 def compare(live: LiveCluster, peer: Clients, effort: Effort, *, grpc: bool) -> Iterator[Finding]:
     """Compare the rate and CPU cost of each kind of request.
 
-    etcd's own clients multiplex calls over one connection, which is cheaper for its members. So with gRPC, extra rows
-    keep the same number of requests in flight on fewer connections, on both sides.
+    etcd's own clients multiplex calls over one connection, which costs the server less. When gRPC is available, both
+    systems are therefore also measured with the same number of concurrent requests spread over fewer connections.
     """
     port: int = live.on_leader("redis_port")
     client = Connection(("127.0.0.1", port), None, None, ANSWER_S)
@@ -96,7 +97,7 @@ def compare(live: LiveCluster, peer: Clients, effort: Effort, *, grpc: bool) -> 
 
 
 def etcd_watched_ns(port: int, count: int) -> array[int]:
-    """Time each write until a watcher on another connection receives it."""
+    """Measure the time from sending each write until a watcher on another connection receives it."""
     key = base64.b64encode(KEY.encode()).decode()
     watcher, writer = (http.client.HTTPConnection("127.0.0.1", port, timeout=ANSWER_S) for _ in range(2))
     timings = array("q")
@@ -142,7 +143,7 @@ def measure(live: LiveCluster, peer: Clients, effort: Effort, progress: Callable
 
 
 def run(directory: Path | None, progress: Callable[[str, float], None]) -> Report:
-    """Run the comparison, in about a minute. Calls `progress` with each step and the fraction completed.
+    """Run the comparison, which takes about a minute. `progress` receives each step's name and the fraction done.
 
     Raises:
         RuntimeError: there is no etcd to compare with, or it did not start.

@@ -1,4 +1,4 @@
-"""Measures many groups on the same three hosts: their total throughput, and their cost when idle."""
+"""Measures the total throughput and idle overhead of many Raft groups that share three hosts."""
 
 from __future__ import annotations
 

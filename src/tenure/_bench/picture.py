@@ -1,8 +1,8 @@
 """Plots latency distributions, as a PNG (with matplotlib) or as a self-contained HTML page.
 
 Both show a histogram for each kind of call on a logarithmic axis, with p50, p99 and p99.9 marked, and a percentile
-plot below. The skeleton, if measured, is a thin grey line. A percentile above the median is drawn only if at least ten
-calls were slower.
+plot below. The baseline without Raft (the skeleton), if measured, is drawn as a thin grey line. A percentile above the
+median is drawn only if at least ten calls were slower than it.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ __all__ = [
     "write_png",
 ]
 
-LEASE, READ_INDEX, WRITE = "#0f766e", "#c2410c", "#4f46e5"  # in every plot
+LEASE, READ_INDEX, WRITE = "#0f766e", "#c2410c", "#4f46e5"  # all plots use the same colours
 COLOUR_OF = {"lease read": LEASE, "get, leader": LEASE, "ReadIndex": READ_INDEX, "durable write": WRITE}
 OTHER_COLOURS = ("#a21caf", "#0369a1", "#4d7c0f")
 BARE_COLOUR = "#94a3b8"
@@ -212,8 +212,8 @@ def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, capt
 
 
 def draw_tails(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> None:
-    most = 0.3  # the median
-    labels: list[tuple[float, float]] = []  # positions so far, on logarithmic scales
+    most = 0.3  # the x axis extends at least to the median, which is at -log10(0.5)
+    labels: list[tuple[float, float]] = []  # logarithmic coordinates of the labels placed so far
     for shape, colour in coloured(shapes):
         for values, style, width, ink, name in (
             (shape.bare, (0, (4, 2)), 1.2, BARE_COLOUR, None),

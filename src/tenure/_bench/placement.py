@@ -1,8 +1,9 @@
 """Pins members to cores, so that both sides of a comparison run under the same conditions.
 
-Three members and their caller are a dozen threads that wake each other. A switch on the same core takes about a
-microsecond, but waking an idle core takes several, or tens in a virtual machine. Without pinning, the kernel keeps one
-arrangement for seconds and may choose another for the next cluster, so alternating alone is not fair.
+Three members and their caller run about a dozen threads that wake each other. A context switch on the same core takes
+about a microsecond, but waking an idle core takes several microseconds, or tens in a virtual machine. Without pinning,
+the kernel may place the two clusters' threads differently and leave them there for seconds, so alternating between the
+clusters would not be enough to make the comparison fair.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ __all__ = ["Placement", "anywhere", "apart", "own_cores", "together"]
 
 @dataclass(frozen=True, slots=True)
 class Placement:
-    """The cores of each member, the leader's first."""
+    """The cores that each member may run on, starting with the leader's."""
 
     name: str
     cores: tuple[frozenset[int], ...]
@@ -47,7 +48,7 @@ def apart(cores: Sequence[int], members: int) -> Placement:
 
 
 def together(cores: Sequence[int], members: int) -> Placement:
-    """Put all members on one core. No idle core is woken, so only work and context switches are measured."""
+    """Put all members on one core, so that the timings exclude the cost of waking idle cores."""
     return Placement("one core", (frozenset(cores[:1]),) * members)
 
 

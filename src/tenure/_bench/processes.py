@@ -28,7 +28,8 @@ class RemoteFailure(RuntimeError):
 
 def serve(connection: Connection, factory: Callable[..., Any], arguments: tuple[Any, ...]) -> None:
     """Answer requests in the child process until the parent closes the pipe."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the whole group; the parent stops this process
+    # Ctrl-C is sent to the whole process group. Ignore it, and let the parent stop this process.
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
     served = None
     try:
         try:

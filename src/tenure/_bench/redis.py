@@ -49,7 +49,7 @@ WRITERS_BEGIN_S = 0.1
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """The requests per round, without and with pipelining, and the limits on rounds and time."""
+    """The size of a benchmark: requests per round (unpipelined and pipelined), maximum rounds, and a time limit."""
 
     requests: int
     pipelined_requests: int
@@ -68,7 +68,7 @@ class Answers:
 
 @dataclass(frozen=True, slots=True)
 class LoadCost:
-    """A load's results, with the servers' and the client's CPU time per request."""
+    """A load generator's results, plus the CPU time that the servers and the client spent per request."""
 
     answers: Answers
     server_us: float
@@ -200,8 +200,8 @@ def compare_among_writes(port: int, peer: Server, load: Load) -> Finding:
 def compare(port: int, processes: Sequence[int], peer: Server, load: Load) -> Iterator[Finding]:
     """Compare SET and GET on the leader at `port` with the stand-alone server.
 
-    SET runs first, to fill both stores. An unpipelined GET costs the client more than either server, so its rate says
-    little about them. An extra row therefore compares their CPU time. `processes` holds the pids of all members.
+    SET runs first, to fill both stores. Unpipelined GET throughput is limited by the client rather than by either
+    server, so an extra row compares the servers' CPU time. `processes` holds the pids of all members.
     """
     for command, pipeline, floor in (("set", 16, None), ("set", 1, None), ("get", 1, 0.9), ("get", 16, 0.6)):
         requests = load.requests if pipeline == 1 else load.pipelined_requests

@@ -1,7 +1,7 @@
-"""Compares Redis's data types with a stand-alone server: reads, scripts, writes, a queue, and memory per element.
+"""Benchmarks the Redis data types: reads, scripts, writes, a queue, and memory use per element.
 
-Reads are compared with the other server. Writes are compared with tenure's own SET, because the other server does not
-write to disk.
+Reads are compared with a stand-alone Redis or Valkey server. Writes are compared with tenure's own SET instead, because
+the stand-alone server does not write to disk.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ if TYPE_CHECKING:
 
 __all__ = ["run"]
 
-ROUNDS = 9  # in single rounds, the ratio for a read varied from 0.76 to 1.30
+# Single rounds are noisy: the ratio for one read command has ranged from 0.76 to 1.30.
+ROUNDS = 9
 TURNS_LIMIT_S = 7.0  # per kind of command
 READS = 30_000  # per round
 WRITES = 8_000
@@ -76,7 +77,7 @@ def rate(port: int, arguments: Sequence[str], requests: int) -> float:
 
 
 def compare_reads(port: int, peer: redis.Server) -> Iterator[Finding]:
-    """Compare each read command with the other server."""
+    """Compare the throughput of each read command on tenure and on the stand-alone server."""
     digest = prepare(port)
     prepare(peer.port)
     commands = READ | {"a script with two reads": ["evalsha", digest, "2", "string", "hash"]}
@@ -107,7 +108,7 @@ def compare_writes(port: int) -> Iterator[Finding]:
 
 
 def hot_queue(port: int) -> Finding:
-    """Measure a queue on which half of the clients push and the others block."""
+    """Measure the throughput of one queue, with half of the clients pushing and the rest doing blocking pops."""
     half = redis.CLIENTS // 2
     sets = rate(port, ["set", "k:__rand_int__", VALUE], WRITES)
     poppers = subprocess.Popen(
@@ -163,7 +164,7 @@ def compare_memory(port: int, peer: redis.Server) -> Iterator[Finding]:
 
 
 def run(directory: Path | None, progress: Callable[[str, float], None]) -> Report:
-    """Run the comparison, in a minute or two. Calls `progress` with each step and the fraction completed.
+    """Run the comparison, which takes a minute or two. `progress` receives each step's name and the fraction done.
 
     Raises:
         RuntimeError: there is no server to compare with, or it did not start.

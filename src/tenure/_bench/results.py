@@ -27,7 +27,7 @@ __all__ = [
 ]
 
 HEADLINE = "lease_read() against ReadIndex"  # the name of the first finding
-GET_HEADLINE = "kv.get() against ReadIndex"  # the second finding, which leads the README's table
+GET_HEADLINE = "kv.get() against ReadIndex"  # the name of the second finding, shown first in the README's table
 UNIT_NS = {"ns": 1.0, "us": 1e3, "ms": 1e6}
 TERMS = {
     "fence": "the check of the leader's lease that makes a read from memory safe",
@@ -46,7 +46,7 @@ TERMS = {
 
 @dataclass(frozen=True, slots=True)
 class Goal:
-    """A bound on a finding's ratio, or on its value where it has no reference."""
+    """A performance target: an upper or lower bound on a finding's value, or on its ratio to the reference."""
 
     of: str  # "ratio" or "value"
     sign: str  # "<=" or ">="
@@ -64,7 +64,7 @@ class Goal:
 
 
 def ratio_at_most(bound: float) -> Goal:
-    """Return a goal that limits the ratio to the reference."""
+    """Return the goal that a value is at most `bound` times its reference."""
     return Goal("ratio", "<=", bound)
 
 
@@ -151,7 +151,7 @@ def found_in_turns(
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """A latency distribution to plot. `bare` holds the skeleton's latencies."""
+    """A latency distribution to plot. `bare` holds the latencies of the baseline without Raft, if it was measured."""
 
     name: str
     nanoseconds: list[int]

@@ -1,10 +1,11 @@
-"""Compares one caller's ReadIndex reads and durable writes with the skeleton's, alternating on the same cores.
+"""Compares the latency of ReadIndex reads and durable writes with the skeleton, a baseline without Raft.
 
-Both sides use the same kind of caller. A Python caller takes a few microseconds between calls, during which the event
-loops go back to sleep. That costs an extra wake-up, which a compiled caller avoids.
+The two are measured alternately, on the same cores and with a single caller of the same kind. The kind matters because
+a Python caller takes a few microseconds between calls, during which the event loops go back to sleep. That costs an
+extra wake-up, which a compiled caller avoids.
 
-Goals apply when the leader has its own core (`placement.apart`). For reads, they also apply with all members on one
-core, which measures only work and context switches. Results without pinning are reported, but have no goal.
+The performance goals apply when the leader has its own core (`placement.apart`). The goals for reads also apply when
+all members share one core. Results without pinning are reported, but have no goal.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ WRITE_P50 = ("p50", 0.5, 1.2, 1.6)
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """One kind of call in one placement, with the percentiles to report and their goals."""
+    """A benchmark case: the call to time, the cores to run on, and the percentiles to report with their goals."""
 
     name: str
     method: str  # a method that both `LiveMember` and `BareCluster` have

@@ -38,12 +38,13 @@ __all__ = ["FULL", "SHORT", "Effort", "Report", "run"]
 
 PAYLOAD_BYTES = 64
 CALLERS = 64
-COMPARED_UNTIL_S = 55.0  # no comparison with another server starts after this, so that a run ends within 90 s
+# Comparisons with Redis and etcd are skipped once this much time has passed, so that a run finishes within 90 s.
+COMPARED_UNTIL_S = 55.0
 
 
 @dataclass(frozen=True, slots=True)
 class Effort:
-    """The size of a run."""
+    """Settings that control how long the benchmarks run."""
 
     rounds: int
     reads: int  # per kind of read and round
@@ -111,7 +112,7 @@ def held_fence() -> Fence:
 
 
 def measure_fences(effort: Effort) -> Iterator[Finding]:
-    """Time the fence alone, from Python and from compiled code."""
+    """Time the lease check (the fence) in isolation, from Python and from compiled code."""
     count = 1_000
     fence = held_fence()
     candidates: dict[str, Callable[[], float]] = {
@@ -145,7 +146,7 @@ def measure_fences(effort: Effort) -> Iterator[Finding]:
 
 
 def measure_headlines(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
-    """Compare a lease with ReadIndex on the same leader: first the check alone, and then a complete `get`."""
+    """Compare lease reads with ReadIndex reads on the same leader, first without and then with a key lookup."""
     for name, method in ((HEADLINE, "lease_against_read_index"), (GET_HEADLINE, "get_against_read_index")):
         turns = live.on_leader(method, effort.fence_rounds, 1.5)
         yield found_in_turns(name, "ns", turns, "ReadIndex", note="the kernel chooses the cores")
@@ -234,7 +235,7 @@ def measure_saturation(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
 
 
 def measure_services(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
-    """Compare operations on several keys with a write of one key, from one Python caller."""
+    """Compare transaction and watch latency with a plain write, and time a key listing, from one Python caller."""
     timings: dict[str, array[int]] = live.on_leader("services", effort.writes)
     write = summarize(timings["write"])
     for name, kind, goal in (
@@ -395,13 +396,13 @@ def run(
     *,
     busy_poll_s: float | None = None,
 ) -> Report:
-    """Measure everything.
+    """Run all benchmarks, and return a report.
 
     Args:
-        effort: the size of the run.
+        effort: how long to run each benchmark, such as `FULL` or `SHORT`.
         directory: the parent of the members' temporary directories. It determines which disk is measured.
         progress: called with the name of the current step and the fraction completed.
-        busy_poll_s: the members' setting of that name.
+        busy_poll_s: the value of `Config.busy_poll_s` for the members.
     """
     announce = progress or (lambda what, done: None)
     began = time.monotonic()

@@ -1,4 +1,4 @@
-"""Timing loops, and statistics of their results."""
+"""Timing loops and summary statistics."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def percentile(ordered: Sequence[float], fraction: float) -> float:
 def supports(count: int, fraction: float) -> bool:
     """Whether at least ten of `count` timings lie above this percentile.
 
-    The p99 of a hundred timings is nearly their maximum, which only shows whether a stall occurred.
+    With fewer, the percentile is close to the maximum, so it only shows whether a stall happened to occur.
     """
     return round(count * (1 - fraction), 6) >= MIN_ABOVE
 
@@ -79,10 +79,10 @@ def summarize(values: Iterable[float]) -> Summary:
 
 
 def median_round(rounds: Iterable[Sequence[float]]) -> tuple[float, float]:
-    """Return the value and the reference of the round with the median ratio.
+    """Return the (value, reference) pair whose ratio is the median of all rounds.
 
-    Separate medians could come from rounds in which the machine ran at different speeds. With an even number of
-    rounds, the earlier of the two middle ones is used, which favours neither side.
+    Taking each side's median separately could compare rounds in which the machine ran at different speeds. With an even
+    number of rounds, the earlier of the two middle ones is used, which favours neither side.
     """
     pairs = [(value, reference) for value, reference in rounds]
     by_ratio = sorted(range(len(pairs)), key=lambda number: pairs[number][0] / pairs[number][1])
@@ -90,7 +90,7 @@ def median_round(rounds: Iterable[Sequence[float]]) -> tuple[float, float]:
 
 
 class Rounds:
-    """The timings of one candidate, round by round."""
+    """The timings for one side of a comparison, grouped by round."""
 
     def __init__(self) -> None:
         self._rounds: list[array[int]] = []

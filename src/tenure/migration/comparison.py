@@ -1,10 +1,11 @@
-"""`Comparison`: compares target and source while following, so that the switch only has to check the latest writes.
+"""Compares target and source during `tenure import --follow`, so the switchover only has to check the latest writes.
 
-A sweep examines every key once. A key that changes afterwards, on either side, is examined again. So every key is in
-one of three states: equal and unchanged since, waiting to be examined, or a suspect. While clients write, a suspect may
-differ only because the target lags. Suspects are resolved at the switch, when the source is idle.
+A sweep examines every key once. A key that changes afterwards, on either side, is examined again. Every key is
+therefore known to be equal, waiting to be examined, or a suspect (it differed when last examined). While clients are
+writing, a suspect may differ only because the target lags, so suspects are rechecked at the switchover, when the source
+is idle.
 
-If it is unknown which keys changed, all results are discarded and a new sweep is needed.
+If there is no way to tell which keys changed, all results are discarded and a new sweep is needed.
 """
 
 from __future__ import annotations
@@ -38,12 +39,16 @@ if TYPE_CHECKING:
     from tenure.migration.server import Server
     from tenure.migration.values import Entry
 
-REST_S = 1.0  # a key is examined after this long without a change; one that keeps changing waits for the switch
-SWEEP_AGAIN_S = 60.0  # keeps a source that often invalidates the results from being swept nonstop
+# A key is examined once it has been unchanged for this long. Keys that keep changing are left for the switchover.
+REST_S = 1.0
+# The delay before a new sweep. Without it, a source that often invalidates the results would be scanned nonstop.
+SWEEP_AGAIN_S = 60.0
 
 
 class Comparison:
-    """Compares keys during one replication connection. After a reconnect, the source may be a different process.
+    """Compares keys for the lifetime of one replication connection.
+
+    The results are not reused after a reconnect, because the source may then be a different process.
 
     Attributes:
         suspects: the keys that differed, or could not be copied, when they were last examined.
@@ -52,7 +57,7 @@ class Comparison:
     def __init__(
         self, source: Server, copier: Copier, replay: Replay, ttls: EarlyTtls, progress: Progress, *, check: bool
     ) -> None:
-        """Without `check`, keys are compared only if the replay is not exact. TTLs are always adjusted."""
+        """If `check` is false, keys are only compared when `replay.exact` is false. TTLs are always adjusted."""
         self.suspects: set[Address] = set()
         self._source = source
         self._target = copier.target
@@ -67,7 +72,8 @@ class Comparison:
         self._sweep: Iterator[None] | None = None
         self._sweep_at = 0.0
         self._changed: collections.OrderedDict[bytes, float] = collections.OrderedDict()  # key -> time, oldest first
-        self._large: set[bytes] = set()  # reading these blocks the source, so recheck them only at the switch
+        # Reading a large key blocks the source, so these keys are not rechecked until the switchover.
+        self._large: set[bytes] = set()
         self._postponed: set[bytes] = set()
 
     def close(self) -> None:
@@ -90,7 +96,7 @@ class Comparison:
     # ---------------------------------------------------------------------------------------------------------- changes
 
     def note(self, commands: Iterable[Command]) -> None:
-        """Record the keys changed by replayed commands or by anything else. Must be called often."""
+        """Record the keys that `commands` wrote, and any other changes in the target. Must be called frequently."""
         for command in commands:
             if command[0].upper() == b"SWAPDB":
                 self._replay.exact = False  # keys with running TTLs have moved, and may expire unnoticed
@@ -111,7 +117,7 @@ class Comparison:
         return names or []
 
     def _wait_for_member(self) -> None:
-        """Wait until the target member has applied and reported our writes, which may happen after it replies."""
+        """Wait until the target member has applied our writes and sent their notifications, which can lag its reply."""
         self._target.call(b"EXISTS", CHECKPOINT)
 
     def _touch(self, names: Iterable[bytes]) -> None:

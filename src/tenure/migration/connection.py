@@ -64,7 +64,7 @@ class Connection:
     """A single connection, which closes itself when it raises `Interrupted`."""
 
     def __init__(self, url: str, database: int = 0, node: str | None = None) -> None:
-        """Connect to `url`, or use its credentials for `node`, another "host:port" in the same Redis Cluster."""
+        """Connect to `url`. If `node` is given, connect to that Redis Cluster node with the credentials from `url`."""
         self.name = node or display_name(url)
         try:
             pool = redis.ConnectionPool.from_url(

@@ -1,7 +1,7 @@
 """Decodes RDB, the format used by dump files, a replica's initial sync, and the DUMP command.
 
-Any version number is accepted, since new versions only add types. Redis and Valkey agree on the types up to 21 and
-number later ones independently. Invalid input raises `ValueError`.
+Any RDB version is accepted, since new versions only add value types. Redis and Valkey share the type codes up to 21,
+but assign higher codes independently. Invalid input raises `ValueError`.
 """
 
 from __future__ import annotations
@@ -38,7 +38,8 @@ class Decoder:
 
     def take(self, size: int) -> bytes:
         """Read exactly `size` bytes."""
-        if size > CHUNK_BYTES:  # a damaged length must not allocate more than the input has
+        # Read in chunks, so that a corrupt length cannot cause a huge allocation.
+        if size > CHUNK_BYTES:
             return b"".join(self.take(min(CHUNK_BYTES, size - offset)) for offset in range(0, size, CHUNK_BYTES))
         data = self._read(size)
         if len(data) < size:
@@ -201,7 +202,10 @@ def expiring_hash(decoder: Decoder, fields: Iterable[tuple[bytes, bytes, int]]) 
 
 
 def read_expiring_hash(decoder: Decoder, *, prerelease: bool = False) -> Collection:
-    """Read a large hash with field TTLs. Expiries are relative to the earliest, except in Redis 7.4 prereleases."""
+    """Read a large hash with field TTLs.
+
+    Expiry times are stored as offsets from the earliest one, except in Redis 7.4 prereleases.
+    """
     base_ms = 0 if prerelease else decoder.integer(8) - 1
     fields = [(decoder.length(), decoder.string(), decoder.string()) for _ in range(decoder.length())]
     return expiring_hash(decoder, ((field, content, ttl and base_ms + ttl) for ttl, field, content in fields))
@@ -218,7 +222,7 @@ def read_expiring_listpack(decoder: Decoder, *, prerelease: bool = False) -> Col
 
 
 def read_stream(decoder: Decoder, layout: int) -> Stream:
-    """Read a stream. Layouts 1 to 5 are those of Redis 5, 7.0, 7.2, 8.6 and 8.8."""
+    """Read a stream. Layouts 1 to 5 were introduced by Redis 5, 7.0, 7.2, 8.6 and 8.8 respectively."""
     nodes = [(decoder.string(), decoder.string()) for _ in range(decoder.length())]
     if any(len(base) != RAW_ID.size or len(elements_of(listpack)) < 4 for base, listpack in nodes):
         raise ValueError("a stream is damaged")
@@ -252,7 +256,7 @@ def read_group(decoder: Decoder, layout: int) -> ConsumerGroup:
             decoder.take(8)  # when the consumer last received an entry
         consumers[name] = Consumer(seen_ms, decoder.raw_ids())
     if layout >= 5 and (released := decoder.raw_ids()):
-        # Entries released by XNACK have no owner. Assign them to a consumer with an empty name, as XPENDING shows them.
+        # Entries released by XNACK have no owner. XPENDING lists them under an empty consumer name, so do the same.
         consumers.setdefault(b"", Consumer(0, [])).pending.extend(released)
     return ConsumerGroup(last_id, entries_read, pending, consumers)
 

@@ -1,8 +1,9 @@
-"""`EarlyTtls`: starts the target's TTLs before the switch, except for keys that expire soon.
+"""Restores the target's real TTLs before the switchover, except for keys that expire soon.
 
-Starting them all at the switch would block writers for a time proportional to the number of keys. Holding a TTL only
-matters near its real expiry, when a renewal may be in flight. So a distant TTL is released, and held again as its
-expiry approaches.
+During an import, TTLs are held so that keys cannot expire in the target (see `held_ttls`). Releasing them all at the
+switchover would block writers for a time proportional to the number of keys. However, a TTL only needs to be held close
+to its real expiry time, when a renewal may be in flight. Long TTLs are therefore released early, and held again shortly
+before they expire.
 """
 
 from __future__ import annotations
@@ -21,7 +22,8 @@ if TYPE_CHECKING:
     from tenure.migration.parts import Address
     from tenure.migration.server import Server
 
-MARGIN_MS = 120_000  # longer than an import waits for a server
+# How long before its expiry a TTL is held again. This is longer than an import waits for an unavailable server.
+MARGIN_MS = 120_000
 PERIOD_MS = 10_000  # keys due in the same period are held in one batch
 
 
@@ -56,7 +58,7 @@ class EarlyTtls:
         return list(changes)
 
     def hold_due(self) -> list[bytes]:
-        """Hold the TTLs that are now close to expiry. Returns the keys that may have expired first."""
+        """Hold the TTLs that are now close to expiry. Returns the keys that may already have expired."""
         late: list[bytes] = []
         while self._periods and (period := self._periods[0]) <= now_ms() // PERIOD_MS:
             addresses = list(self._due[period])

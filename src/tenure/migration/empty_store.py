@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 __all__ = ["found_empty"]
 
 INDEX = TERM = 1
-LEVEL_BYTES = 1 << 10  # value size limit; the store only holds its level record
+# The value size limit. It can be small, because the store only records its feature level.
+LEVEL_BYTES = 1 << 10
 
 
 def found_empty(
@@ -29,17 +30,18 @@ def found_empty(
 ) -> None:
     """Create one member's data directory. `after` is the old store's highest version.
 
-    All `voters` must use the same `after` and the same release.
+    All `voters` must be created with the same `after` and the same tenure release.
     """
     roster = Roster(cluster_uuid(cluster), tuple(sorted(voters)), base_index=INDEX, share=share)
     driver = Driver(KeyValueMachine(), LEVEL_BYTES)
     driver.jump(after + 1)
-    # Record the feature level now. Leaders treat only a store at version 0 as new, so this one would otherwise have to
-    # wait out a trial period.
+    # Record the feature level now. A leader only recognizes a store as new if it is at version 0, so this store would
+    # otherwise have to wait out a trial period before using the latest features.
     driver.begin(KINDS)
     driver.record_level(KINDS)
     driver.apply(driver.take_entry())
-    # The origin sets the cluster's identity, so members whose releases write different states reject each other.
+    # The origin string determines the cluster's identity. It includes the feature level, so that members that were
+    # created with different initial states reject each other.
     with founding(directory, roster, member_id, f"empty after {after} at level {KINDS}", [(INDEX, TERM)]) as built:
         snapshots = SnapshotFolder(built, roster.cluster_id.bytes)
         snapshots.write(0, Snapshot(INDEX, TERM, roster.base_voters), driver.dump(INDEX))

@@ -51,7 +51,7 @@ def counted(parts: list[bytes]) -> bytes:
 
 
 def encode_expiring_hash(value: Collection) -> bytes:
-    """Encode a hash with field TTLs. Each expiry is stored as its offset from the earliest plus 1, or 0 for none."""
+    """Encode a hash with field TTLs. Each expiry is stored as `expiry - earliest + 1`, and 0 means no TTL."""
     dates = value.field_expiries
     base_ms = min(dates.values()) - 1
     parts = [

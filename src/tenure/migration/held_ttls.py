@@ -1,11 +1,12 @@
 """Keeps keys from expiring in a target that follows another server.
 
 The target lags behind its source. If it expired keys itself, it could lose a session whose TTL the source has just
-renewed. So, as on a replica, only the source's DEL removes an expired key. Each incoming expiry is *held*: moved about
-30,000 years ahead, where it can be recognized and moved back (*released*) exactly once. `EarlyTtls` decides when.
+renewed. So, as on a replica, an expired key is only removed when the source sends a DEL. To *hold* a TTL, we move its
+expiry time about 30,000 years ahead. Such a time is easy to recognize, so the TTL can later be *released* (moved back)
+exactly once. `EarlyTtls` decides when to do that.
 
-The TTLs of hash fields are not held, since finding them again would mean reading every hash. Once there are any, the
-replay does not count as exact, and the switch copies the hashes that differ.
+Hash field TTLs are not held, since finding them again would mean reading every hash. If any field has a TTL, the target
+is no longer assumed to be an exact copy, and hashes that differ are copied again at the switchover.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ HORIZON_MS = 10**13  # the year 2286; later expiries are not held
 
 
 def held(expires_ms: int) -> int:
-    """Return the expiry to store while following."""
+    """Return the far-future expiry time that the target stores while a TTL is held."""
     return max(expires_ms, 1) + HOLD_MS if expires_ms < HORIZON_MS else expires_ms
 
 
@@ -31,7 +32,7 @@ def released(expires_ms: int) -> int:
 
 
 def field_date_at(command: Command) -> int | None:
-    """Return the index of a replicated command's field expiry argument, or None."""
+    """Return the index of the argument that holds a hash field's expiry time, or None if the command has none."""
     name = command[0].upper()
     if name == b"HSETEX":
         options = [argument.upper() for argument in command[2:4]]  # FNX or FXX may come first
@@ -58,7 +59,8 @@ def holding(command: Command, skew_ms: int) -> Command:
     if (date_index := field_date_at(command)) is not None and command[date_index].isdigit():
         return [*command[:date_index], b"%d" % (int(command[date_index]) + skew_ms), *command[date_index + 1 :]]
     if name == b"PEXPIREAT":
-        command, index = command[:3], 2  # a condition such as GT was met, or the command would not have been sent
+        # Drop any condition such as GT. It was met in the source, or the command would not have been replicated.
+        command, index = command[:3], 2
     elif name == b"RESTORE" and command[2] != b"0":
         index = 2
     elif name == b"SET" and b"PXAT" in (options := [argument.upper() for argument in command[3:-1]]):

@@ -63,7 +63,7 @@ def write_in_parts(
 
 
 def in_same_slot(key: bytes) -> bytes:
-    """Return a name containing `key` that stays in its Redis Cluster slot, whatever is appended."""
+    """Return a prefix that contains `key`, such that any name with this prefix is in the key's Redis Cluster slot."""
     if HASH_TAG.match(key):
         return key
     if key and b"}" not in key:
@@ -92,7 +92,10 @@ def collection_commands(key: bytes, value: Collection) -> Iterator[Command]:
 
 
 def stream_commands(key: bytes, stream: Stream) -> Iterator[Command]:
-    """Yield the commands that build a stream. Groups use RESTORE, the only way to make a deleted entry pending."""
+    """Yield the commands that build a stream.
+
+    Consumer groups are created with RESTORE, because no other command can mark a deleted entry as pending.
+    """
     empty = dataclasses.replace(stream, nodes=[], length=0, last_id=(0, 0), first_id=(0, 0), max_deleted_id=(0, 0))
     yield b"RESTORE", key, b"0", sealed(b"".join(encode(empty)))
     for id, fields in stream.entries():

@@ -1,8 +1,8 @@
-"""`LeftOut`: the keys that a copy skips, on request or because the source or target has several groups.
+"""Tracks the keys that a copy skips, either on request or because the source or target is a multi-group store.
 
-Such a store offers Redis clients only database 0. Rate limit and schedule records live in the group of their limit or
-schedule, which cannot be derived from their keys. Those records and `cached` results are merely listed. Any other
-omitted key is reported as not copied, unless the operator skipped its database.
+A multi-group store exposes only database 0 to Redis clients. Rate limit and schedule records cannot be copied either,
+because the group that they belong in cannot be derived from their keys. Skipping those records or `cached` results only
+produces a note. Any other skipped key is reported as not copied, unless the operator excluded its database.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class LeftOut:
 
     Attributes:
         report: where omitted user keys are reported.
-        skipped: the databases that the operator does not want.
+        skipped: the databases excluded with --skip-database.
         has_groups: whether the source or the target has several groups.
         databases: the key count of each omitted database, or 0 if unknown.
         records: the keys of tenure's own records in database 0.
@@ -59,7 +59,7 @@ class LeftOut:
         }
 
     def admits(self, database: int, key: bytes, *, is_misplaced: bool = False) -> bool:
-        """Return whether to copy a key. If not, record it.
+        """Return whether a key should be copied, and record it as skipped if not.
 
         `is_misplaced` means that the key was found in a group that does not own its slot.
         """
@@ -79,7 +79,7 @@ class LeftOut:
         return database in self.skipped or (self.has_groups and database != 0)
 
     def announce(self, progress: Progress) -> None:
-        """List what was left out."""
+        """Print a summary of the skipped databases and records."""
         for database, count in sorted(self.databases.items()):
             size = f" with {count} keys" if count else ""
             reason = "as requested by --skip-database" if database in self.skipped else f"since {ONE_DATABASE}"

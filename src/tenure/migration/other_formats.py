@@ -1,4 +1,4 @@
-"""Recognizes files that are mistaken for a dump, and explains how to get a dump from them."""
+"""Recognizes file formats that users may mistake for an RDB dump, and explains how to import their data."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def why_no_file(path: Path, name: str) -> str:
         return f"{display_name(name)} is neither a file nor an address like redis://127.0.0.1:6379"
     if not path.is_dir():
         return f"{name} is a pipe or a device, but a dump is read several times: save it to a file first"
-    # If both exist, the log is newer than the dump.
+    # Look for an append-only log first. If the directory also has a dump, the log is the more recent of the two.
     if any(path.glob("*.aof")) or any(path.glob("*.manifest")) or any(path.glob("*/*.aof.manifest")):
         return f"{name} is a directory with an append-only log: {LOAD_THE_LOG}"
     if (path / "identity").exists():

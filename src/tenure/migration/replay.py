@@ -1,8 +1,9 @@
 """`Replay`: applies the writes of a source to the target, each at most once.
 
-A batch of writes and the position after it, the checkpoint, are stored in one transaction that watches the previous
-checkpoint. After a lost reply or a crash, the checkpoint shows whether the batch took effect. A batch that is too large
-for the target is halved, even if that splits a source transaction, since no client uses the target yet.
+The checkpoint is the target's position in the source's replication stream. Each batch of writes is stored together with
+its checkpoint, in a transaction that uses WATCH on the previous one. After a lost reply or a crash, the checkpoint
+therefore shows whether the batch took effect. A batch that is too large for the target is split in half. This may split
+one of the source's transactions, which is safe because no client uses the target yet.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ class Checkpoint(NamedTuple):
 
 
 class Write(NamedTuple):
-    """A command for the target, and the checkpoint after it, which includes its database."""
+    """A command to replay, and the checkpoint that follows it. The command runs in the checkpoint's database."""
 
     command: Command
     reached: Checkpoint
@@ -73,8 +74,9 @@ class Replay:
         checkpoint: the checkpoint stored in the target.
         exact: whether every write is known to have succeeded in the target.
         skipped: maps a command name to the reason the target rejected it.
-        client_writes: the number of writes received, excluding possible expiries.
-        checks_deletions: whether `client_writes` includes deletions of keys not about to expire. This costs a read.
+        client_writes: the number of writes received, excluding deletions that may have been caused by expiry.
+        checks_deletions: whether to read each deleted key's TTL from the target, and count the deletion in
+            `client_writes` if the key was not about to expire.
         fields_expire: whether an HDEL may result from a field expiring.
         pings: the number of PINGs received. Only a primary sends them; a replica relays them.
     """
@@ -91,7 +93,7 @@ class Replay:
         self.restart(checkpoint.replication_id, 0)
 
     def restart(self, replication_id: str, skew_ms: int) -> None:
-        """Expect the commands after the checkpoint, from a source whose clock is `skew_ms` behind the target's."""
+        """Prepare to resume from the checkpoint. `skew_ms` is how far the source's clock is behind the target's."""
         self._replication_id = replication_id
         self._skew_ms = skew_ms
         self._database = self.checkpoint.database
@@ -151,7 +153,7 @@ class Replay:
         return count
 
     def _store(self, writes: list[Write], reached: Checkpoint) -> None:
-        """Commit writes in as many transactions as needed. An oversized write is skipped without losing others."""
+        """Commit writes in as many transactions as needed. A write that is too large on its own is skipped."""
         fits = len(writes) < 2 or sum(sent_bytes(write.command) for write in writes) <= MAX_BATCH_BYTES
         error = retrying(functools.partial(self._commit, self._batch(writes), reached)) if fits else None
         if fits and error is None:
@@ -183,7 +185,8 @@ class Replay:
         connection = self._target.connection()
         while True:
             _, stored = connection.run([(b"WATCH", CHECKPOINT), (b"GET", CHECKPOINT)])
-            if stored == reached.encode():  # an earlier attempt took effect, but its replies are lost
+            # An earlier attempt took effect, but we never saw its replies, so some commands may have failed.
+            if stored == reached.encode():
                 connection.run([(b"UNWATCH",)])
                 self.exact = False
                 return None

@@ -1,7 +1,7 @@
 """`Replica`: receives a server's dump and then its writes, using Redis's replication protocol (PSYNC).
 
-A server drops a replica that reads too slowly or stops acknowledging. So a thread receives the writes into a temporary
-file and sends the acknowledgements, however long the target takes to load the dump or to elect a leader.
+A server drops a replica that reads too slowly or stops acknowledging. A background thread therefore spools the writes
+to a temporary file and sends acknowledgements, even while the target is loading the dump or electing a leader.
 """
 
 from __future__ import annotations
@@ -101,7 +101,10 @@ class CommandParser:
 
 
 class Replica:
-    """One replication link. Call `request`, then `receive_dump` if it returned False, then `start` and `commands`.
+    """A replication link to the source.
+
+    Call `request` first, followed by `receive_dump` if `request` returns False. Then call `start`, and read the writes
+    with `commands`.
 
     Attributes:
         replication_id: identifies the source's history of writes.

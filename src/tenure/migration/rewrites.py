@@ -1,6 +1,7 @@
-"""Undoes the rewrites that the source makes for replication, where tenure would reject the rewritten command.
+"""Adapts commands that the source rewrote for replication into a form that tenure accepts.
 
-Commands that a client chose are left alone. If tenure lacks one, the operator must find out before switching.
+Commands that are replicated as the client sent them are left alone. If tenure does not support one of those, the
+operator needs to find out before switching over.
 """
 
 from __future__ import annotations
@@ -19,7 +20,11 @@ def for_clients(command: Command) -> Command:
 
 
 def without_limit(command: Command) -> Command:
-    """Strip LIMIT from XADD or XTRIM. The source replaces `~` with the exact result, and replicas ignore LIMIT."""
+    """Strip LIMIT from XADD or XTRIM.
+
+    The source replicates approximate (`~`) trimming as exact trimming. Replicas ignore the leftover LIMIT option, but
+    clients may only use it with `~`.
+    """
     index = 2
     while index + 1 < len(command):
         option = command[index].upper()

@@ -55,7 +55,7 @@ class Endpoint:
         self._client.close()
 
     def call(self, operation: str, expected: Sequence[str] = (), **request: Any) -> Any:
-        """Send a request and return the response. Errors with an `expected` code are returned, under "Error"."""
+        """Send a request and return the response. If the error code is in `expected`, return the error response."""
         deadline, pauses = time.monotonic() + THROTTLED_S, with_pauses()
         while True:
             next(pauses)
@@ -121,7 +121,8 @@ def copy_tables(
         for table in tables:
             if check:
                 table.compare()
-            table.copy_time_to_live()  # last, so that the target deletes nothing before the comparison
+            # Enable TTL last, so that no items expire in the target before the comparison.
+            table.copy_time_to_live()
     return report
 
 
@@ -283,13 +284,13 @@ class TableCopy:
     def _write(self, items: list[Item]) -> None:
         request = {self._name: [{"PutRequest": {"Item": item}} for item in items]}
         for _ in with_pauses():
-            answer = self._target.call("batch_write_item", ["ValidationException"], RequestItems=request)
-            if request := answer.get("UnprocessedItems"):
+            response = self._target.call("batch_write_item", ["ValidationException"], RequestItems=request)
+            if request := response.get("UnprocessedItems"):
                 continue
-            if "Error" not in answer:
+            if "Error" not in response:
                 self._report.copied += len(items)
             elif len(items) == 1:
-                self._report.refused[self._label(items[0])] = answer["Error"]["Message"]
+                self._report.refused[self._label(items[0])] = response["Error"]["Message"]
             else:  # one invalid item fails its whole batch
                 for item in items:
                     self._write([item])

@@ -11,7 +11,7 @@ from tenure.migration.report import MigrationError
 
 
 class TargetWatch:
-    """One connection that receives the names of all changed keys, without their databases."""
+    """A connection that is notified of every changed key. Notifications name the key but not its database."""
 
     def __init__(self, url: str) -> None:
         """Start watching. Raises `MigrationError` if the target refuses."""

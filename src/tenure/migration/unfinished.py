@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 __all__: list[str] = []
 
 CHECKPOINT = b"tenure:import:checkpoint"  # in database 0 of a target that follows another server
-COPYING = b"copying"  # placeholder checkpoint while the data matches no replication offset
+# Stored in place of a checkpoint during a bulk copy, when the data does not correspond to any replication offset.
+COPYING = b"copying"
 UNFINISHED = "an import with --follow has not switched over, so writes may be missing and some keys do not expire"
 FINISH_IT = "switch over (if `tenure import --follow` has exited, run it again first)"
 

@@ -28,7 +28,7 @@ class Collection:
     """A list, set, hash or sorted set.
 
     `elements` alternates fields and values for a hash, and members and scores (as text) for a sorted set.
-    `field_expiries` maps each field with a TTL to its expiry, in Unix milliseconds by the local clock.
+    `field_expiries` maps each field that has a TTL to its expiry time, in Unix milliseconds on the local clock.
     """
 
     kind: Kind
@@ -95,7 +95,7 @@ Value = bytes | Collection | Stream | Unsupported
 
 
 class Entry(NamedTuple):
-    """A key with its value. `expires_ms` is Unix time by this machine's clock."""
+    """A key with its value. `expires_ms` is a Unix timestamp on the local clock, or None if the key has no TTL."""
 
     database: int
     key: bytes

@@ -1,4 +1,4 @@
-"""`WrittenKeys`: finds the keys that a replicated command may have changed. It errs on the side of too many."""
+"""Finds the keys that a replicated command may have changed. The result can include keys that did not change."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class WrittenKeys:
         self._positions[b"XGROUP"] = slice(2, 3)  # only its subcommands declare keys
 
     def of(self, command: Command) -> Command | None:
-        """Return the command's keys, without their databases, or None if it may have changed any key."""
+        """Return the names of the command's keys, or None if it may have changed any key."""
         name = command[0].upper()
         if name not in self._positions:
             self._positions[name] = self._look_up(name)

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 
 RANDOM = "random"
 RANDOM_GRANTS = "random-grants"
-WANTED_NS = (10_000_000_000, 2_000_000_000, 200_000_000)  # how long followers ask for grants; the seed picks one
+# Choices for `Profile.grants_wanted_ns` with `--profile random-grants`. The seed selects one.
+WANTED_NS = (10_000_000_000, 2_000_000_000, 200_000_000)
 
 
 def seeds(text: str) -> range:
@@ -65,7 +66,7 @@ def targets_of(chosen: argparse.Namespace) -> dict[str, int]:
 
 
 class Progress:
-    """Prints progress on standard error. A terminal's line is updated in place; elsewhere, a new line is printed."""
+    """Prints progress to standard error, updating a single line in place if that is a terminal."""
 
     def __init__(self, every_s: float) -> None:
         self.live = sys.stderr.isatty()
@@ -75,7 +76,7 @@ class Progress:
 
     @property
     def seconds(self) -> float:
-        """The time since the start."""
+        """The elapsed time."""
         return max(time.perf_counter() - self.begun, 1e-9)
 
     def show(self, seed: int, coverage: Coverage) -> None:
@@ -178,7 +179,7 @@ def long(chosen: argparse.Namespace) -> int:
 
 
 def guards(chosen: argparse.Namespace) -> int:
-    """Print the guard table, each row as soon as it is ready."""
+    """Print the guard table, showing each row as soon as it has been computed."""
 
     def show_row(row: Row) -> None:
         print(render_row(row), flush=True)
@@ -195,7 +196,7 @@ def guards(chosen: argparse.Namespace) -> int:
 
 
 def add_world(parser: argparse.ArgumentParser, profile: str, operations: int) -> None:
-    """Add the options of every command that runs seeds."""
+    """Add the options shared by the `run` and `long` commands."""
     parser.add_argument("--profile", choices=[*sorted(PROFILES), RANDOM, RANDOM_GRANTS], default=profile)
     parser.add_argument("--operations", type=int, default=operations, help="client operations per seed")
     parser.add_argument("--guards-off", default="", metavar="H12,...", help=f"any of {', '.join([*GUARDS, *PLANTED])}")

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["GRANT_TARGETS", "MARKS", "TARGETS", "Coverage"]
 
-# The headline rows of the table: each label, and the name of its counter.
+# Maps the label of each main row in the coverage table to the name of its counter.
 MARKS: dict[str, str] = {
     "client operations": "operations",
     "elections": "elections",
@@ -96,7 +96,7 @@ class Coverage:
         return 100 * self.counters["grant_reads"] / self.reads if self.reads else 0.0
 
     def reached(self, name: str) -> float:
-        """Return the count for a target."""
+        """Return the current value of the counter or percentage called `name`."""
         shares = {"lease_read_percent": self.lease_read_percent, "grant_read_percent": self.grant_read_percent}
         return shares.get(name, self.counters[name])
 
@@ -105,7 +105,7 @@ class Coverage:
         return {name: wanted for name, wanted in targets.items() if self.reached(name) < wanted}
 
     def table(self, targets: Mapping[str, int] | None = None) -> str:
-        """Format the headline counters, one per line, with their targets."""
+        """Format the main counters, one per line, with their targets."""
         rows = [("runs", str(self.runs), ""), ("simulated seconds", f"{self.simulated_ns / 1e9:.0f}", "")]
         for label, name in MARKS.items():
             wanted = (targets or {}).get(name)

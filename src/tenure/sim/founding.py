@@ -2,10 +2,10 @@
 
     python -m tenure.sim.founding
 
-The search visits every message order; a message may arrive late, repeatedly or never. In every state it checks that no
-second group is committed, that no leader lacks a committed entry, and that the group is not stuck: without further
-faults, the remaining members elect a leader that commits. If a rule is omitted, a check fails and a shortest trace is
-printed.
+The search tries every message order, including late, duplicated and lost messages. In every state it checks that at
+most one group has committed entries, that no leader lacks a committed entry, and that the group is not stuck (if no
+more faults occur, the remaining members can elect a leader and commit). Disabling any one of the founding rules makes a
+check fail, and the shortest trace to that failure is printed.
 
 The rules mirror `_raft/admission.pyx`. Pre-vote is omitted, so the model allows more behaviours than the code.
 """
@@ -27,7 +27,7 @@ MAJORITY = 2
 FOLLOWER, CANDIDATE, LEADER = range(3)
 NOBODY = -1
 
-# The rules that a search can leave out, each with the behaviour that results.
+# The rules that a search can disable. Each description says what happens without the rule.
 RULES: dict[str, str] = {
     "all": "a majority of the founders is enough, for any candidate",
     "echo": "a founding vote that was given to an earlier incarnation of the candidate counts",
@@ -45,7 +45,8 @@ class Log(NamedTuple):
 class Member(NamedTuple):
     """The state of one founder.
 
-    `voted` means it cast a founding vote, and `lost` means it knows it lost its disk. Both persist across terms.
+    `voted` is set once the member has cast a founding vote, and `lost` once it has discovered that its disk was lost.
+    Both flags persist across terms.
     """
 
     term: int = 0
@@ -54,7 +55,8 @@ class Member(NamedTuple):
     lost: bool = False
     log: Log | None = None
     role: int = FOLLOWER
-    life: int = 0  # counts lost disks; peers see it only in the nonce of a founding vote
+    # The member's incarnation, incremented when it loses its disk. Peers only see it in the nonce of a founding vote.
+    life: int = 0
 
     @property
     def blank(self) -> bool:
@@ -78,7 +80,8 @@ class State(NamedTuple):
 
     members: tuple[Member, ...] = (Member(),) * MEMBERS
     messages: frozenset[Message] = frozenset()
-    committed: frozenset[Log] = frozenset()  # the logs that end in an entry that a leader knew to be committed
+    # Every log whose last entry has been committed by a leader.
+    committed: frozenset[Log] = frozenset()
     disks_lost: int = 0
 
 
@@ -94,7 +97,7 @@ class Found:
 Step = tuple[str, State]
 
 FIRST = Log((0, 1, 0), 1)
-# The initial states of a search: before any founding, or with a group that member 1 has founded and leads.
+# A search starts either before the group exists, or after member 1 has founded it and become its leader.
 BEGINNINGS: dict[str, State] = {
     "nothing": State(),
     "a group": State(
@@ -108,7 +111,7 @@ BEGINNINGS: dict[str, State] = {
 
 
 def changed(state: State, at: int, member: Member, *sent: Message) -> State:
-    """Return the state with one member replaced and more messages in flight."""
+    """Return a copy of `state` with member `at` replaced and the `sent` messages added."""
     members = (*state.members[:at], member, *state.members[at + 1 :])
     return state._replace(members=members, messages=state.messages | set(sent))
 
@@ -174,7 +177,7 @@ class Rules:
         yield f"{at + 1} leads term {me.term}", changed(state, at, me._replace(role=LEADER, log=log), *sent)
 
     def commit(self, state: State, at: int) -> Iterator[Step]:
-        """Leader `at` commits the entry of its term, if a majority has stored that entry."""
+        """Let leader `at` commit the entry for its term, if a majority has stored that entry."""
         me = state.members[at]
         if me.role != LEADER or me.log is None or me.log in state.committed:
             return
@@ -252,7 +255,7 @@ def last_of(steps: Iterator[Step], otherwise: State) -> State:
 
 
 def recovers(state: State) -> bool:
-    """Whether a leader commits if there are no more faults: members campaign in turn, and all messages arrive."""
+    """Whether the group can commit once faults stop, with members campaigning one at a time and no message loss."""
     calm = Rules(terms=1 << 30, disks=0, without=frozenset())
     highest = max(member.term for member in state.members)
     state = State(tuple(member._replace(role=FOLLOWER) for member in state.members))
@@ -270,7 +273,7 @@ def recovers(state: State) -> bool:
 
 
 def broken_by(before: State, after: State) -> str:
-    """Return the invariant about groups or entries that a step breaks."""
+    """Return the name of the safety invariant that a step violates, or "" if there is none."""
     if len({log.group for log in after.committed}) > 1:
         return "two groups"
     for old, new in zip(before.members, after.members, strict=True):
@@ -292,7 +295,7 @@ def told(before: dict[State, tuple[State, str] | None], state: State) -> tuple[s
 
 
 def explore(*, start: str = "nothing", terms: int = 2, disks: int = 1, without: str = "") -> Found:
-    """Search all states within `terms` terms and `disks` lost disks. Stops at the nearest violation."""
+    """Search breadth-first, up to `terms` terms and `disks` lost disks, and stop at the first violation."""
     rules = Rules(terms, disks, frozenset(filter(None, [without])))
     first = BEGINNINGS[start]
     before: dict[State, tuple[State, str] | None] = {first: None}

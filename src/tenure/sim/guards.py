@@ -1,13 +1,15 @@
-"""The guard table: runs each hazard's scenario with and without its guard, and reports what breaks. For hazards that a
-simulation cannot show, it gives the reason and the tests that cover them.
+"""Builds the guard table, which shows that each guard (a safety mechanism) prevents the hazard it was designed for.
+
+Each hazard's scenario is run with and without its guard. For hazards that cannot be simulated, the table explains why
+and lists the tests that cover them instead.
 
     rows = table()
     print(render(rows))
     assert all(row.as_expected for row in rows)
 
-A row is checked in three steps. With the guard, `seeds` runs must find nothing. Without it, one of the scenario's
-invariants must fail within the scenario's bound. With invariants off, the clients' history must be non-linearizable,
-unless the hazard concerns liveness.
+A row is checked in three steps. First, with the guard on, no run may find a violation. Second, with the guard off, one
+of the expected invariants must fail within `Scenario.seeds` runs. Third, if `Scenario.history` is set, runs with both
+the guard and the invariant checks off must produce a non-linearizable client history.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ WITH_GUARD_SEEDS = 8
 
 @dataclass(frozen=True)
 class Elsewhere:
-    """A hazard that the simulator cannot show: the reason, and the tests that cover it."""
+    """A hazard that cannot be simulated, with an explanation and the tests that cover it instead."""
 
     hazard: str
     reason: str
@@ -183,7 +185,8 @@ class Row:
     lease_reads_with: int = 0
     breaks: str = ""  # what failed without the guard
     seed: int = 0  # the first seed that failed, counted from 1
-    history_seed: int = 0  # the first seed whose history alone shows the fault
+    # The first seed that produced a non-linearizable history with the invariant checks off.
+    history_seed: int = 0
     history_wanted: bool = False
     reason: str = ""
     tests: tuple[str, ...] = ()
@@ -202,7 +205,7 @@ class Row:
 
 
 def first_seed(scenario: Scenario, name: str, *, invariants: bool) -> tuple[int, str]:
-    """Return the first seed that fails as expected without the guard, and what it breaks; 0 if none does."""
+    """Run seeds without the guard until one fails as expected. Returns the seed and the violation, or `(0, "")`."""
     for seed in range(1, scenario.seeds + 1):
         report = scenario.play(name, seed, guarded=False, invariants=invariants)
         for violation in report.violations:
@@ -214,7 +217,7 @@ def first_seed(scenario: Scenario, name: str, *, invariants: bool) -> tuple[int,
 
 
 def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
-    """Compute one row. H09 and H48 have no guard, so for them the checker must detect the failure."""
+    """Compute a hazard's row. For H09 and H48, which have no guard, only check that the failure is detected."""
     begun = time.perf_counter()
     if name in HAZARDS:
         elsewhere = HAZARDS[name]
@@ -279,7 +282,7 @@ def names() -> list[str]:
 def table(
     only: Iterable[str] = (), *, seeds: int = WITH_GUARD_SEEDS, on_row: Callable[[Row], None] | None = None
 ) -> list[Row]:
-    """Compute the rows of all hazards, or those in `only`. `on_row` receives each as soon as it is ready."""
+    """Compute the rows for the hazards in `only`, or for all hazards. `on_row` is called with each finished row."""
     chosen = list(only) or names()
     unknown = set(chosen) - set(names())
     if unknown:
@@ -293,7 +296,7 @@ def table(
 
 
 def after(seeds: int) -> str:
-    """Describe how many seeds it took."""
+    """Describe how many seeds were needed to find a violation."""
     return "in the first seed" if seeds == 1 else f"after {seeds} seeds"
 
 

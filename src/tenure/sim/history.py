@@ -1,4 +1,4 @@
-"""Histories of client requests, their results and their timing, read and written as JSON lines.
+"""Reads and writes histories in JSON Lines format. A history records client requests, their results and their timing.
 
 Each client records every operation with a timestamp taken before the call and another taken after the reply. All
 timestamps must come from one clock (a machine's, or the simulator's). `tenure.sim.linearizability` checks the history.
@@ -91,7 +91,10 @@ class HistoryError(TenureError, ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One operation as its client saw it, with the fields of a history file. Validated only when written or checked."""
+    """One operation, as observed by its client.
+
+    The fields match those of a history file. They are not validated until the operation is written or checked.
+    """
 
     client: str | int
     op: OpName
@@ -121,7 +124,8 @@ def complaint(operation: Operation) -> str | None:
         return "call_ns must be a 64-bit integer"
     if operation.ret_ns is not None and not is_integer(operation.ret_ns):
         return "ret_ns must be a 64-bit integer or null"
-    status: str = operation.status  # any string: it may come from a file
+    # Typed as `str`, because a status read from a file can have any value.
+    status: str = operation.status
     ret_ns = operation.ret_ns
     if status == "ok":
         if ret_ns is None:
@@ -181,7 +185,7 @@ DECODER = json.JSONDecoder(parse_constant=reject_constant, object_pairs_hook=wit
 
 
 def parse_operation(line: str) -> Operation:
-    """Parse one line. Raises HistoryError, without path and line, if it is invalid."""
+    """Parse one line. Raises `HistoryError` if it is invalid, leaving the error's `path` and `line` unset."""
     try:
         record = DECODER.decode(line)
     except RecursionError:
@@ -246,7 +250,7 @@ def read_history(
         max_operations: the maximum number of operations allowed.
 
     Raises:
-        HistoryError: a line is not a valid operation, or there are too many.
+        HistoryError: a line is not a valid operation, or the file has more than `max_operations` operations.
     """
     if isinstance(source, (str, os.PathLike)):
         with Path(source).open("rb") as stream:
@@ -297,7 +301,10 @@ def write_history(target: str | os.PathLike[str], operations: Iterable[Operation
 
 
 class HistoryWriter:
-    """Writes a history one operation at a time, from any thread. Call `flush` before the process is killed."""
+    """Writes a history one operation at a time. Thread-safe.
+
+    Output is buffered, so call `flush` if the process might be killed before the writer is closed.
+    """
 
     def __init__(self, target: str | os.PathLike[str]) -> None:
         """Create or overwrite the file at the path `target`."""

@@ -25,15 +25,19 @@ __all__ = ["Failure", "hunt", "make_small"]
 
 @dataclass(frozen=True)
 class Failure:
-    """A failing seed. `report` describes the whole run; `schedule` is a shrunk run that fails the same way."""
+    """A failure found by `hunt`.
+
+    `report` describes the original run, and `schedule` is a minimized run that fails in the same way.
+    """
 
     seed: int
     report: SimulationReport
     schedule: Schedule
-    decisions: int  # in the run before shrinking
+    # The size of the schedule before shrinking.
+    decisions: int
 
     def scenario(self, *, about: Iterable[str] = (), workload: str = "") -> str:
-        """Format the failure as a scenario file: a regression test for the data-driven test runner.
+        """Format the failure as a scenario file, which can be saved as a regression test.
 
         Args:
             about: extra lines for the scenario's opening comment.
@@ -45,7 +49,7 @@ class Failure:
 
 
 def make_small(report: SimulationReport, operations: int, *, max_seconds: float = 20.0) -> Failure:
-    """Run a failed seed again with recording on, and shrink the run. Raises ValueError if it does not fail again."""
+    """Rerun a failed seed with recording enabled, and shrink the recording. Raises ValueError if the rerun passes."""
     schedule = report.schedule
     simulation = Simulation(
         report.seed,
@@ -74,7 +78,7 @@ def hunt(
 
     Args:
         seeds: the seeds to try, in order.
-        profile: the simulated group, its clients and its faults.
+        profile: describes the group, the clients and the faults to simulate.
         operations: the number of client operations in each run.
         guards_off: the names of safety mechanisms to switch off.
         invariants: whether to check invariants as well as the clients' history.

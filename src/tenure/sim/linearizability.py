@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 __all__ = ["MAX_BYTES", "MAX_STEPS", "Report", "Verdict", "Violation", "check"]
 
 MAX_STEPS = 20_000_000
-"""The step limit per key. Each event or configuration visited is a step, but one linear pass is not counted."""
+"""The maximum number of search steps per key, beyond those needed for a single pass over its history."""
 MAX_BYTES = 256 << 20
 """The memory limit per key for visited configurations."""
 
@@ -49,7 +49,7 @@ class Violation:
 
     key: str
     prefix: Sequence[Operation] = field(repr=False)
-    """The longest linearizable prefix, in a valid order. Any `unknown` operations in it took effect."""
+    """The longest linearizable prefix, in a valid order. Its `unknown` operations are assumed to have taken effect."""
     state: str
     """The key's value after the prefix, as JSON; null when the key does not exist."""
     stuck: Operation
@@ -158,11 +158,11 @@ def check(history: Iterable[Operation], *, max_steps: int = MAX_STEPS, max_bytes
 
     Args:
         history: the operations that the clients have recorded.
-        max_steps: the limit on the search's steps. A search that reaches it is undecided.
-        max_bytes: the limit on the search's memory, with the same effect.
+        max_steps: the maximum number of search steps per key. A key that needs more is reported as undecided.
+        max_bytes: the maximum search memory per key. A key that needs more is reported as undecided.
 
     Raises:
-        HistoryError: an operation is not valid. The error's `line` is its 1-based position.
+        HistoryError: an operation is not valid. The error's `line` is the operation's 1-based position in `history`.
     """
     operations = list(history)
     interner = Interner()
@@ -229,7 +229,7 @@ def encode(operations: Sequence[Operation], interner: Interner, keys: dict[str, 
 
 
 def refuse_large_counters(counted: dict[int, int], large: dict[int, int], records: Sequence[int]) -> None:
-    """Refuse counters beyond 2^60, where the checker's arithmetic is no longer exact."""
+    """Raise `HistoryError` if a counter could exceed 2^60, beyond which the checker's arithmetic is not exact."""
     for key in counted.keys() & large.keys():
         raise HistoryError("an incremented key holds an integer beyond 2^60 in magnitude", line=large[key])
     if not counted:

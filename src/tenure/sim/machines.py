@@ -1,15 +1,16 @@
-"""Runs a user's state machine in the simulator, and checks its answers, states and snapshots.
+"""Runs a user's state machine in the simulator, and checks its results, states and snapshots.
 
     workload = Workload(machine=Queue, requests=requests, model=QueueModel())
     report = Simulation(7, PROFILES["swarm"], workload=workload).run(operations=2_000)
 
-Each member gets a new machine from `machine()` at every start, and applies what the real core commits. With
-`max_batch`, the batches differ between members. A machine may refuse a command, as with an engine.
+Each time a member starts, it gets a new machine from `machine()` and applies the entries that the real Raft core
+commits. If the machine sets `max_batch`, different members see different batch boundaries. A machine may refuse a
+command, just as it can in production.
 
-The simulator reports answers or states that differ between members, snapshots that restore a different state,
-exceptions, and histories that the sequential model cannot explain. Only the thread that runs the simulation calls the
-machines. A seed reproduces a run if the machine is deterministic. `requests` is called more than once per request, and
-must return the same value each time.
+The simulator reports a violation if results or states differ between members, if a snapshot restores to a different
+state, if the machine raises an exception, or if the history is not linearizable under the sequential model. Machines
+are only called from the thread that runs the simulation. If the machine is deterministic, the same seed always produces
+the same run. `requests` is called more than once per request, and must return the same value each time.
 """
 
 from __future__ import annotations
@@ -46,14 +47,14 @@ MAX_DEPTH = 50
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """A write request. It goes through the log, and the machine's `apply` answers it."""
+    """A write request. It is committed to the log and then passed to the machine's `apply` method."""
 
     data: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """A read request. The machine's `query` answers it after a lease or quorum check."""
+    """A read request. It is passed to the machine's `query` method after a lease or quorum check."""
 
     data: bytes
 
@@ -82,13 +83,14 @@ class Workload:
     """A user's state machine, and the requests that its clients send.
 
     Attributes:
-        machine: creates an empty `StateMachine` for a member. Its optional `query(data: bytes) -> bytes | None` answers
-            a `Read`. Without `snapshot` and `restore`, members keep their whole log. States are compared by
-            `state_hash`, or by `digest` (which engines ignore), or else by the machine's fields.
-        requests: returns a request, given a random generator and the request's number (1, 2, ...). The generator
-            depends only on the seed and that number.
-        model: a sequential model of the correct answers, which may raise `Refused`. If None, the history is not
-            checked.
+        machine: a factory that returns an empty `StateMachine`. To support `Read` requests, the machine must have a
+            method `query(data: bytes) -> bytes | None`. If it has no `snapshot` and `restore` methods, members keep
+            their whole log. To compare states, the simulator uses the machine's `state_hash` method, falling back to a
+            simulator-only `digest` method and then to the machine's attributes.
+        requests: a function that takes a random generator and a request number (1, 2, ...) and returns that request.
+            The generator's state depends only on the seed and the request number.
+        model: a sequential model that computes the expected results. It may raise `Refused`. If None, the history is
+            not checked.
         digest_every: the number of log entries between state comparisons.
         max_steps: the history checker's step limit.
     """
@@ -100,7 +102,7 @@ class Workload:
     max_steps: int = 300_000
 
     def world(self, profile: Profile) -> Profile:
-        """Return `profile` without retried writes, since a user's machine cannot deduplicate them."""
+        """Return a copy of `profile` with write retries disabled, since a user's machine cannot deduplicate them."""
         return dataclasses.replace(profile, retry_percent=0)
 
     def request(self, seed: int, number: int) -> Request:
@@ -110,7 +112,7 @@ class Workload:
 
 @dataclass(frozen=True)
 class MachineViolation:
-    """A failed check of the user's state machine, or of the answers that its clients received."""
+    """A violation found in the user's state machine, or in the results that its clients received."""
 
     at_ns: int
     what: str
@@ -126,7 +128,7 @@ class MachineViolation:
 def state_of(value: object, depth: int = 0, other: Callable[[object], object] | None = None) -> object:
     """Return a canonical form that ignores the order of sets and dicts.
 
-    `other` converts the values that have no fields. Without it, such a value raises TypeError.
+    Values of unsupported types are passed to `other` for conversion. If `other` is None, they raise TypeError.
     """
     if value is None or isinstance(value, bool | int | float | str | bytes):
         return value
@@ -175,12 +177,12 @@ class Bridge:
         self.failure: BaseException | None = None
         self.machines: dict[int, CheckedMachine] = {}
         self.applied: dict[int, int] = {}
-        self.answers: dict[tuple[int, int], Answered] = {}  # the first answer, by member and operation
-        self.answered: dict[int, tuple[Answered, int]] = {}  # the first answer and its member, by operation
-        self.digests: dict[int, tuple[bytes, int]] = {}  # the first digest and its member, by index
-        self.stored: dict[bytes, bytes] = {}  # the digest of the state, by snapshot
+        self.answers: dict[tuple[int, int], Answered] = {}  # (member, operation) -> first result
+        self.answered: dict[int, tuple[Answered, int]] = {}  # operation -> (first result, member that produced it)
+        self.digests: dict[int, tuple[bytes, int]] = {}  # log index -> (first digest, member that produced it)
+        self.stored: dict[bytes, bytes] = {}  # snapshot hash -> digest of the state that was saved
         self.read: dict[int, bytes | None] = {}
-        self.places: dict[int, int] = {}  # by operation, the log index at which it was applied or read
+        self.places: dict[int, int] = {}  # operation -> log index at which it was applied or read
         sample = CheckedMachine(workload.machine())
         self.dumps = sample.dumps
         self.reads = hasattr(sample.machine, "query")
@@ -208,7 +210,7 @@ class Bridge:
     # ---- called by the compiled simulator
 
     def create(self, member: int) -> bool:
-        """Create the machine of a starting member."""
+        """Create a new machine for a member that is starting."""
         return self._safely(lambda: self._create(member), member)
 
     def apply(self, member: int, batch: list[tuple[int, int, int, bytes | None]]) -> bool:
@@ -216,11 +218,11 @@ class Bridge:
         return self._safely(lambda: self._apply(member, batch), member)
 
     def query(self, member: int, operation: int, number: int) -> bool:
-        """Answer a read from this member's machine. The simulator has already fenced the read."""
+        """Run a read on this member's machine. The simulator has already done the lease or quorum check."""
         return self._safely(lambda: self._query(member, operation, number), member)
 
     def dump(self, member: int) -> bytes | None:
-        """Return a snapshot of the member's machine. None stops the run."""
+        """Return a snapshot of the member's machine, or None to stop the run."""
         taken: list[bytes] = []
         self._safely(lambda: taken.append(self._dump(member)), member)
         return taken[0] if taken else None
@@ -230,7 +232,7 @@ class Bridge:
         return self._safely(lambda: self._load(member, data), member)
 
     def choose(self, number: int) -> str | None:
-        """Return "read" or "write" for the request with this number. None stops the run."""
+        """Return "read" or "write" for the request with this number, or None to stop the run."""
         try:
             return "read" if isinstance(self.request(number), Read) else "write"
         except Exception as error:  # noqa: BLE001 - re-raised by `Simulation.run`
@@ -238,14 +240,14 @@ class Bridge:
             return None
 
     def payload(self, operation: int, number: int) -> bytes | None:
-        """Return the bytes of a write request. None stops the run."""
+        """Return the bytes of a write request, or None to stop the run."""
         try:
             return self.request(number).data
         except Exception as error:  # noqa: BLE001 - re-raised by `Simulation.run`
             self.failure = error
             return None
 
-    # ---- their implementations
+    # ---- helpers for the callbacks above
 
     def _safely(self, act: Callable[[], object], member: int) -> bool:
         if self.failure is not None:
@@ -328,7 +330,7 @@ class Bridge:
     # ---- final checks
 
     def judge(self, rows: Iterable[Sequence[Any]], at_ns: int) -> list[MachineViolation]:
-        """Return the violations. Raises errors that are not the machine's fault."""
+        """Run the final checks and return any violations. Errors that the machine did not cause are re-raised."""
         if isinstance(self.failure, Broken):
             found = self.failure
             return [MachineViolation(at_ns, found.what, found.member, found.index, found.detail)]
@@ -383,7 +385,7 @@ def pieces_of(data: bytes) -> Iterator[bytes]:
 
 
 class Refusing:
-    """A model whose refusals can be compared with those of the machines."""
+    """Wraps a model and converts its `Refused` exceptions to values, for comparison with the machines' results."""
 
     def __init__(self, model: SequentialModel) -> None:
         self._model = model
@@ -395,7 +397,7 @@ class Refusing:
         return self._model.initial()
 
     def step(self, state: Any, data: bytes) -> tuple[Hashable, Any]:
-        """Run the model's step. A refusal changes nothing."""
+        """Run one step of the model. If the model refuses the request, the state is unchanged."""
         try:
             after, answer = self._model.step(state, data)
         except Refused as refusal:
@@ -404,7 +406,7 @@ class Refusing:
 
 
 def describe(stuck: Stuck) -> str:
-    """Describe an operation that cannot be explained."""
+    """Describe the operation at which the history stops being linearizable."""
     operation = stuck.operation
     return (
         f"client {operation.client} asked {operation.data!r} and was told {operation.answer!r}, where a single copy "

@@ -1,8 +1,9 @@
 """An explicit-state model of leases, grants, promises, transfers, restarts and membership changes.
 
-`python -m tenure.sim.model` visits every state of a small world. With all guards on, no invariant may fail. With one
-guard off, the invariant it protects must fail, and a shortest trace is printed. The rules are in
-`tenure._dev.proof.model_rules`; `docs/internals/model.md` explains them, their abstractions, and the results.
+`python -m tenure.sim.model` visits every reachable state of a small, bounded cluster (a "world"). With all guards on,
+every invariant must hold. With one guard off, the invariant that it protects must fail, and the search finds the
+shortest trace to that failure. The transition rules are in `tenure._dev.proof.model_rules`. See
+`docs/internals/model.md` for an explanation of the model and its results.
 """
 
 from __future__ import annotations
@@ -47,11 +48,14 @@ class World:
 
     idea: str
     members: int = 3
-    voters: int = 3  # the initial voters come first, then `learners` learners; the rest are not members
+    # Initially, the first `voters` nodes are voters, the next `learners` are learners, and the rest have not joined.
+    voters: int = 3
     learners: int = 0
     terms: int = 2
-    log: int = 2  # entries after the first, which all members have applied at the start
-    steps: int = 1  # time steps that a lease lasts; a step is 7 units on a slow clock and 9 on a fast one
+    # The maximum log length, excluding the first entry, which all members have applied at the start.
+    log: int = 2
+    # The lease duration in time steps. One step advances a slow clock by 7 units and a fast clock by 9.
+    steps: int = 1
     writes: int = UNLIMITED
     restarts: int = 0
     transfers: int = 0
@@ -60,16 +64,23 @@ class World:
     step_downs: bool = False  # leaders may step down at any time, with or without releasing promises
     late: bool = False  # lease extensions may be published some time after they are computed
     reader: bool = False  # model one read's three steps: begin, check the lease, load the applied index
-    bound_unsaved: bool = False  # no promise bound is durable at the start
+    # Whether members start without having saved their maximum promise duration to disk.
+    bound_unsaved: bool = False
     unread_clocks: bool = False  # a clock may be unreadable for a moment
-    slow_apply: bool = False  # followers apply at any later time; otherwise as soon as they learn of a commit
+    # Whether followers may delay applying committed entries.
+    slow_apply: bool = False
     grants: int = 0  # how many grants leaders may give
-    only_learners_hold: bool = False  # only learners get grants; like one voter of five, no election needs them
+    # Whether only learners get grants. A learner stands in for a voter whose vote is not needed to elect a leader, as
+    # can happen in a group of five.
+    only_learners_hold: bool = False
 
 
 @dataclass(frozen=True)
 class Gap:
-    """A missing guard: its hazard, the world that shows it, and the invariant that fails there (None if none does)."""
+    """Describes the effect of disabling one guard.
+
+    `world` names the world to search, and `breaks` is the invariant expected to fail there, or None if all should hold.
+    """
 
     hazard: str
     world: str
@@ -294,11 +305,11 @@ def explore(
     most_states: int | None = None,
     progress: Callable[[Search], None] | None = None,
 ) -> Result:
-    """Search all states of `world` without the guards named in `gaps`. Stops at the nearest violation.
+    """Search all states of `world` with the guards in `gaps` disabled, and stop at the first violation.
 
-    `judged` selects the invariants (default: all of INVARIANTS). Without `symmetry`, states that differ only in the
-    members' names count as different. If the search stops at `most_states`, `exhausted` is false, and the result proves
-    nothing.
+    `judged` names the invariants to check, by default all of `INVARIANTS`. If `symmetry` is true, states that differ
+    only in the members' names are treated as the same state. If the search is cut short by `most_states`, the result is
+    inconclusive and its `exhausted` is false.
     """
     gaps = tuple(gaps)
     bounds: dict[str, object] = dataclasses.asdict(world)
@@ -346,7 +357,7 @@ class _Progress:
 
 
 def _changed(world: World, changes: list[str]) -> World:
-    """Return `world` with the changes of `--set` options, such as `restarts=2`."""
+    """Return a copy of `world` with `--set` options, such as `restarts=2`, applied."""
     kinds = {field.name: field.type for field in dataclasses.fields(World) if field.name != "idea"}
     values: dict[str, object] = {}
     for change in changes:

@@ -14,7 +14,7 @@ __all__ = ["MemberView", "StateView", "Trace", "told"]
 
 
 class MemberView(TypedDict):
-    """A member in one state of a trace. Deadlines are given as the time left on its own clock.
+    """A member's state at one step of a trace. Deadlines are expressed as the time remaining on the member's clock.
 
     A log entry is a tuple of its term and, for a membership change, the masks of voters, outgoing voters and learners.
     """
@@ -34,7 +34,7 @@ class MemberView(TypedDict):
 
 
 class StateView(TypedDict):
-    """A state of a trace."""
+    """The state of the whole model at one step of a trace."""
 
     members: list[MemberView]
     shown: int

@@ -1,10 +1,11 @@
 """`Profile`: the parameters of a simulation (cluster, clocks, network, disks, clients and fault rates).
 
-A `Profile` is a plain immutable value; `dataclasses.replace` makes a variant. All quantities are integers (nanoseconds,
-parts per million, percent), so that a run depends on nothing but them and the seed.
+A `Profile` is immutable, so use `dataclasses.replace` to derive a variant. All quantities are integers (nanoseconds,
+parts per million or percent), which makes a run exactly reproducible from its profile and seed.
 
-`random_profile` draws a profile from a seed: the number of members, the faults and their rates, disk speed and message
-loss. Some bugs need two faults together, and others are hidden by a fault, so every seed leaves some faults out.
+`random_profile` generates a profile from a seed, varying the number of members, the fault rates, the disk speed and the
+message loss. Each seed enables only some kinds of fault, because some bugs need two kinds together, while others are
+masked by a particular kind.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ US = 1_000
 MS = 1_000_000
 S = 1_000_000_000
 
-# The order is that of the compiled simulator's FaultKind.
+# The order must match the compiled simulator's FaultKind.
 FAULTS = (
     "partition",
     "pause",
@@ -53,20 +54,24 @@ FAULTS = (
 class Profile:
     """The parameters of a simulation: the cluster, its clocks, network and disks, the clients, and the faults.
 
-    `<fault>_every_ns` is the mean interval between two faults of a kind anywhere in the cluster; 0 = never.
+    Each `<fault>_every_ns` field sets the mean interval between faults of that kind, across the whole cluster. A value
+    of 0 disables the fault.
     """
 
     members: int = 3
-    founding: bool = False  # use the hosts' rules for founding and rejoining instead of etcd/raft's
-    first_start_max_ns: int = 0  # members start one by one within this time
-    spares: int = 0  # processes outside the initial configuration, which a change may add
-    joint_percent: int = 50  # membership changes that use a joint configuration
+    # Whether to use tenure's production rules for creating and rejoining a group, instead of those of etcd/raft.
+    founding: bool = False
+    first_start_max_ns: int = 0  # each member's first start is delayed by a random time up to this
+    spares: int = 0  # extra nodes that a membership change can add to the group
+    joint_percent: int = 50  # share of membership changes that use a joint configuration
     least_voters: int = 1
     clients: int = 8
-    readers: int = 3  # clients that only read, by lease, and stay with a member while it answers
+    # How many of the clients only do lease reads. Each keeps using the same member for as long as it responds.
+    readers: int = 3
     keys: int = 3  # keys in use at a time; all clients move to fresh keys every `epoch_operations` operations
     epoch_operations: int = 600
-    epoch_unknown: int = 20  # also move on after this many unknown write outcomes per key; 0 = no limit
+    # Clients also switch to fresh keys after this many writes per key have had an unknown outcome. 0 means no limit.
+    epoch_unknown: int = 20
 
     # the core's configuration
     tick_ns: int = 10 * MS
@@ -74,10 +79,14 @@ class Profile:
     heartbeat_ticks: int = 10
     pre_vote: bool = True
     check_quorum: bool = True
-    turns: bool = False  # after a leader's silence, voters campaign one after another, as on real hosts
-    promise_ns: int = 990 * MS  # the length D of a promise; 0 = no leases
-    grants_wanted_ns: int = 0  # how long a follower asks for grants after a quorum read; 0 = no grants
-    rate_numerator: int = 1  # the lease's bound r on clock rate error is this fraction
+    # Whether voters take turns to campaign when they stop hearing from the leader, as they do in production.
+    turns: bool = False
+    # How long a follower promises not to vote for another leader (D in the lease formulas). 0 disables leases.
+    promise_ns: int = 990 * MS
+    # How long a follower keeps requesting read grants after a quorum read. 0 disables grants.
+    grants_wanted_ns: int = 0
+    # The maximum clock rate error that leases tolerate, as a fraction (r in the lease formulas).
+    rate_numerator: int = 1
     rate_denominator: int = 8
     granularity_ns: int = 1 * US  # the clock granularity g
     max_inflight_messages: int = 64
@@ -87,10 +96,11 @@ class Profile:
     delay_max_ns: int = 1 * MS
     drop_ppm: int = 0
     duplicate_ppm: int = 0
-    hold_ppm: int = 0  # messages that arrive up to `hold_max_ns` later
+    hold_ppm: int = 0  # share of messages that are delayed by up to `hold_max_ns`
     hold_max_ns: int = 3 * S
-    hold_vote_percent: int = 0  # votes that arrive late, when the election may be over
-    hold_timeout_now_percent: int = 0  # late TimeoutNow messages, which often arrive after the transfer was aborted
+    hold_vote_percent: int = 0  # share of votes that are delayed, possibly until after the election
+    # The share of TimeoutNow messages that are delayed, often until after the leadership transfer has been aborted.
+    hold_timeout_now_percent: int = 0
 
     # disk and state machine
     sync_min_ns: int = 100 * US
@@ -98,8 +108,8 @@ class Profile:
     slow_sync_min_ns: int = 20 * MS
     slow_sync_max_ns: int = 300 * MS
     stall_limit_ns: int = 1 * S  # a leader steps down if a write to its disk takes longer
-    snapshot_every: int = 0  # entries applied; 0 = never
-    snapshot_trailing: int = 40  # entries kept behind a snapshot
+    snapshot_every: int = 0  # number of applied entries between snapshots; 0 disables snapshots
+    snapshot_trailing: int = 40  # number of entries before a snapshot that are kept in the log
     snapshot_transfer_min_ns: int = 1 * MS  # time to transfer a snapshot's file to a lagging member
     snapshot_transfer_max_ns: int = 300 * MS
     snapshot_patience_ns: int = 1500 * MS  # a sender restarts the transfer after this long without progress
@@ -112,23 +122,25 @@ class Profile:
     client_timeout_ns: int = 800 * MS  # each operation's timeout is drawn from 25% to 100% of this
     think_max_ns: int = 10 * MS
     writer_think_max_ns: int = 10 * MS  # for clients that also write
-    refused_wait_ns: int = 20 * MS  # how long a refused client waits
-    probe_percent: int = 0  # writes that try a member other than the one that acknowledged this client's last write
-    request_hold_ppm: int = 0  # copies of writes that arrive up to `hold_max_ns` later
+    refused_wait_ns: int = 20 * MS  # how long a client waits after a request is rejected
+    # The share of writes that probe for a new leader, by avoiding the member that acknowledged the client's last write.
+    probe_percent: int = 0
+    request_hold_ppm: int = 0  # share of write attempts that are delayed by up to `hold_max_ns`
     reply_drop_ppm: int = 0
-    retry_percent: int = 0  # unanswered writes that are retried in their session
+    retry_percent: int = 0  # share of unanswered writes that the client retries in the same session
     max_attempts: int = 4
-    sessions: bool = True  # without them a retried write may take effect twice
+    sessions: bool = True  # without sessions, a retried write may take effect twice
     read_percent: int = 50
-    lease_read_percent: int = 70  # share of non-readers' reads that use the lease; the rest use ReadIndex
-    stray_percent: int = 20  # operations sent to any member rather than to the believed leader
-    read_stall_ppm: int = 5_000  # lease reads whose reader sleeps between its check and its read
+    # For clients that also write, the share of reads that use the lease. The other reads use ReadIndex.
+    lease_read_percent: int = 70
+    stray_percent: int = 20  # share of operations sent to a random member instead of the last known leader
+    read_stall_ppm: int = 5_000  # share of lease reads that stall between checking the lease and reading the data
     read_stall_max_ns: int = 200 * MS
-    check_cache_ns: int = 2 * S  # guard H11 off: how long a reader trusts one check
+    check_cache_ns: int = 2 * S  # how long a reader reuses a lease check when guard H11 is off
 
     # clocks
     clock_offset_max_ns: int = 1_000 * S
-    clock_rate_max_ppm: int = 100_000  # must be within the bound r
+    clock_rate_max_ppm: int = 100_000  # must not exceed `rate_numerator / rate_denominator`
 
     # faults
     partition_every_ns: int = 0
@@ -147,37 +159,46 @@ class Profile:
     disk_failure_every_ns: int = 0
     clock_jump_every_ns: int = 0  # forward jumps
     change_every_ns: int = 0  # membership changes
-    wipe_every_ns: int = 0  # a voter loses its disk, if the group can tolerate it; only with `founding`
-    copy_every_ns: int = 0  # never random: only a scenario copies a member's directory
-    put_back_every_ns: int = 0  # never random: only a scenario restarts a member from that copy
+    wipe_every_ns: int = 0  # a voter loses its disk, if the group can tolerate that (requires `founding`)
+    # These two faults copy a member's directory and restart the member from the copy. They are only ever scripted.
+    copy_every_ns: int = 0
+    put_back_every_ns: int = 0
     replace_every_ns: int = 0  # an operator replaces a voter that lost its disk with a spare
-    slow_link_every_ns: int = 0  # messages wait behind a large frame; links are chosen as for a partition
-    damage_every_ns: int = 0  # a voter's log loses its tail, if the group can tolerate it; only with `founding`
+    # A large frame delays the messages queued after it. The links are chosen in the same way as for a partition.
+    slow_link_every_ns: int = 0
+    damage_every_ns: int = 0  # a voter's log loses its tail, if the group can tolerate that (requires `founding`)
     fault_min_ns: int = 50 * MS
     fault_max_ns: int = 3 * S
     pause_min_ns: int = 20 * MS  # duration of a pause or clock failure
     pause_max_ns: int = 2 * S
     down_min_ns: int = 20 * MS
     down_max_ns: int = 2 * S
-    leader_bias_percent: int = 50  # faults that target the leader; negative: faults that avoid it
-    one_way_percent: int = 40  # partitions that block one direction only
-    isolate_percent: int = 60  # partitions that cut a member off; the others cut one link
-    companion_percent: int = 0  # partitions that instead cut off a member together with one other
-    pause_isolates_percent: int = 0  # pauses that start with messages waiting and end with the network cut
+    leader_bias_percent: int = 50  # share of faults that target the leader or, if negative, avoid it
+    one_way_percent: int = 40  # share of partitions that block only one direction
+    isolate_percent: int = 60  # share of partitions that isolate a member rather than cut a single link
+    companion_percent: int = 0  # share of partitions that cut off a pair of members from the rest
+    # The share of pauses in which the member is also cut off shortly after it pauses, so it wakes up to stale messages.
+    pause_isolates_percent: int = 0
     freeze_isolates: bool = False  # a member is also isolated while its clock is stopped
-    transfer_cut_percent: int = 0  # transfers during which the target becomes unreachable
-    # A jump must fit in the margin that the actual rates leave: D (1 - (1-r)(1+x) / ((1+r)(1-x))), x = rate.
+    transfer_cut_percent: int = 0  # share of leadership transfers during which the target becomes unreachable
+    # A clock jump must fit in the part of the lease's safety margin that clock drift does not use up. That part is D (1
+    # - (1-r)(1+x) / ((1+r)(1-x))), where x is the actual rate error.
     clock_jump_max_ns: int = 0
     clock_jump_leader_max_ns: int = 5 * S  # a leader's clock may jump by any amount
     late_extension_max_ns: int = 1 * S
-    calm_after_ns: int = 20 * S  # faults pause after this long without a successful operation; 0 = never
-    liveness_ns: int = 30 * S  # during such a pause, an operation must succeed this soon after the last fault
-    write_liveness_ns: int = 0  # the longest time without a successful write, with or without faults; 0 = no bound
-    grant_wait_percent: int = 0  # the share of time in which commits may wait for holders of grants; 0 = no bound
-    store: bool = False  # run the real store and its evaluation instead of registers
+    # Fault injection is suspended after this long without a successful operation. 0 means that it is never suspended.
+    calm_after_ns: int = 20 * S
+    # While fault injection is suspended, an operation must succeed within this time after the last fault.
+    liveness_ns: int = 30 * S
+    # The run fails if no write succeeds for this long, even during faults. 0 disables the check.
+    write_liveness_ns: int = 0
+    # The run fails if commits spend more than this share of the time waiting for grant holders. 0 disables the check.
+    grant_wait_percent: int = 0
+    store: bool = False  # run the real key-value store instead of simple registers
     observers: bool = False  # add watchers and lock holders
     began_ns: int = 0  # the wall clocks' Unix time at the start
-    wall_step_every_ns: int = 0  # with a store: mean interval between steps of each wall clock; 0 = never
+    # The mean interval between sudden adjustments of each wall clock, or 0 for none. Only used with `store`.
+    wall_step_every_ns: int = 0
     wall_step_max_ns: int = 0
 
     def compiled(self) -> dict[str, object]:
@@ -339,8 +360,9 @@ _SWARM = Profile(
     snapshot_every=300,
     retry_percent=30,
 )
-# A leader is isolated with one companion, which keeps sending it reads. Without leases and check-quorum, it keeps
-# leading long after its successor was elected. The membership changes, so the companion may be any kind of member.
+# The leader is cut off together with one other member (its companion), which keeps sending it reads. With leases and
+# check-quorum off, the old leader stays in its role long after a successor is elected. Membership changes are enabled,
+# so that the companion can be any kind of member.
 _COMPANIONS = Profile(
     members=4,
     spares=1,
@@ -370,9 +392,10 @@ _COMPANIONS = Profile(
 
 
 def with_grants(profile: Profile, wanted_ns: int = 10 * S) -> Profile:
-    """Return `profile` with readers on every member, so that followers request grants.
+    """Return a copy of `profile` with readers on every member, so that followers request grants.
 
-    A grant is shorter than a promise, and also depends on the leader's clock. So every clock may jump only a little.
+    Clock jumps are kept small on all members, including the leader, because a grant is shorter than a promise and also
+    depends on the leader's clock.
     """
     members = 3 if profile.members == 1 else profile.members
     return dataclasses.replace(
@@ -382,7 +405,8 @@ def with_grants(profile: Profile, wanted_ns: int = 10 * S) -> Profile:
         grants_wanted_ns=wanted_ns,
         clients=profile.clients + 2 * members,
         readers=profile.readers + 2 * members,
-        writer_think_max_ns=5 * profile.writer_think_max_ns,  # a register is read under a grant only between writes
+        # Slow down the writers, because a register can only be read under a grant between writes.
+        writer_think_max_ns=5 * profile.writer_think_max_ns,
         clock_jump_max_ns=min(profile.clock_jump_max_ns, 50 * MS),
         clock_jump_leader_max_ns=0,
     )
@@ -467,7 +491,7 @@ def _founding_settings(seed: int, drawn: Profile) -> dict[str, object]:
 
 
 def random_profile(seed: int) -> Profile:
-    """Draw a profile from the seed: a subset of the faults, with random rates and strengths."""
+    """Generate a profile from the seed, with a random subset of the faults at random rates and severities."""
     rng = _Random(seed)
     jumps = rng.hit(20)
     every = {
@@ -490,7 +514,8 @@ def random_profile(seed: int) -> Profile:
     members = rng.among((3, 3, 3, 3, 5, 5, 2, 4, 7, 1))
     pre_vote, check_quorum = rng.hit(75), rng.hit(75)
     if not pre_vote and not check_quorum:
-        every["change"] = 0  # the leader would never learn of a re-added member's higher term
+        # Disable membership changes, because the leader would never learn of a re-added member's higher term.
+        every["change"] = 0
     drawn = Profile(
         members=members,
         spares=rng.between(0, min(3, 7 - members)),
@@ -537,7 +562,7 @@ def random_profile(seed: int) -> Profile:
     drawn = dataclasses.replace(drawn, **_founding_settings(seed, drawn))  # type: ignore[arg-type]
     if not rng.hit(30):
         return drawn
-    # Isolate leaders until their leases expire, while their readers stay with them.
+    # Isolate leaders for long enough that their leases expire while clients are still reading from them.
     return dataclasses.replace(
         drawn,
         readers=4,

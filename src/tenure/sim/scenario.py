@@ -1,4 +1,4 @@
-"""`Scenario`, a simulated world that fails when one guard is missing, and helpers that build scenarios."""
+"""Defines `Scenario`, a simulation that is designed to fail when one guard is disabled, and helpers to build one."""
 
 from __future__ import annotations
 
@@ -26,13 +26,14 @@ UNSAFE_LEASE = (TWO, COMMIT, BEHIND)
 
 @dataclass(frozen=True, kw_only=True)
 class Scenario:
-    """A hazard, and a simulated world that fails within `seeds` runs when the hazard's guard is missing.
+    """A simulation that demonstrates a hazard by failing when the guard against that hazard is disabled.
 
-    Without the guard, one of the invariants in `breaks` must fail. If `history` is true, the clients' history must also
-    be non-linearizable. If `breaks` is empty, that history is the only symptom.
+    Without the guard, one of the invariants in `breaks` must fail. `seeds` is the maximum number of runs this may take.
+    If `history` is true, the client history must also be non-linearizable. If `breaks` is empty, that is the only
+    expected symptom.
 
-    Some guards are settings rather than code. For those, `without` is the profile that lacks the setting. If `faults`
-    is given, those faults replace the random ones.
+    If the guard is a setting rather than code, `without` is the profile to use for unguarded runs. If `faults` is
+    given, those faults are injected instead of random ones.
     """
 
     hazard: str
@@ -65,7 +66,7 @@ class Scenario:
 
 
 def first_leads(members: int) -> tuple[Fault, ...]:
-    """Return faults that transfer leadership to member 1 after two seconds, whichever member leads then."""
+    """Return faults that make the current leader hand over to member 1, two seconds into the run."""
     return tuple(Fault(kind="transfer", at_ns=3 * S, member=member, other=1) for member in range(2, members + 1))
 
 

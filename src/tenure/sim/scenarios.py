@@ -1,9 +1,9 @@
 """One simulation scenario per hazard, designed to fail when that hazard's guard is missing.
 
-A scenario is named after its hazard. Its profile switches off the Raft features that would hide the missing guard:
-check-quorum makes followers refuse votes while they hear a leader (stickiness), and pre-vote keeps a cut-off member
-from campaigning. These features happen to help, but lease safety rests on neither. No scenario here needs `partners`,
-the other guards to switch off together with its own.
+Each scenario is named after its hazard. Its profile disables the Raft features that would mask the missing guard:
+check-quorum, which makes followers refuse to vote while they hear from a leader, and pre-vote, which keeps an isolated
+member from campaigning. Lease safety does not depend on either feature. Every scenario here disables just one guard, so
+none of them sets `Scenario.partners`.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ from tenure.sim.schedule import Fault
 __all__ = ["FROZEN_LEADER", "JUMPING_FOLLOWER", "SCENARIOS", "Scenario"]
 
 
-# A cluster whose links break one at a time, and whose members vote whenever they are allowed to. It is almost idle, so
-# members rarely hear their leader and never lag. Readers stay with the leader that they know, while writers probe for a
-# new one.
+# A cluster whose links break one at a time, with pre-vote and check-quorum off. It is almost idle, so followers rarely
+# hear from the leader and never lag. Readers keep using the last leader they know of, while writers probe for a new
+# one.
 _OPEN = Profile(
     pre_vote=False,
     check_quorum=False,
@@ -85,7 +85,7 @@ _STEADY = dataclasses.replace(
 )
 
 
-# Like `_STEADY`, but founded by the hosts' rules, so member 1 leads.
+# Like `_STEADY`, but the group is created with the production rules, which make member 1 the first leader.
 _FOUNDED = dataclasses.replace(_STEADY, founding=True, probe_percent=30, read_percent=50)
 
 _DYING_LEADERS = dataclasses.replace(
@@ -416,7 +416,7 @@ SCENARIOS: dict[str, Scenario] = {
     ),
 }
 
-# Wall clocks that are usually wrong. Only a rebooted machine has to rely on them.
+# The wall clocks are wrong most of the time. A member only has to rely on its wall clock after a reboot.
 STEPPING_CLOCKS = dataclasses.replace(
     PROFILES["handover"],
     store=True,
@@ -426,7 +426,7 @@ STEPPING_CLOCKS = dataclasses.replace(
     wall_step_max_ns=3600 * S,
 )
 
-# Leader-side evaluation over the real store (docs/internals/design/0007-evaluation.md).
+# These scenarios run the real store, where the leader evaluates requests (docs/internals/design/0007-evaluation.md).
 _DECIDING = dataclasses.replace(PROFILES["retries"], store=True)
 SCENARIOS |= {
     "S01": Scenario(
@@ -496,7 +496,9 @@ SCENARIOS |= {
             retry_percent=100,
             max_attempts=20,
             think_max_ns=100 * MS,
-            writer_think_max_ns=600 * MS,  # long, because a client's next write makes the store refuse late copies
+            # Writers pause for a long time, because once a client writes again, the store rejects delayed copies of its
+            # previous write.
+            writer_think_max_ns=600 * MS,
         ),
         breaks=(),
         operations=6_000,

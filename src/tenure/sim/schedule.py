@@ -1,12 +1,11 @@
-"""`Schedule`: the random decisions of a run as data (faults, client calls, and the fates of messages).
+"""`Schedule`: a record of a run's random decisions, namely its faults, client calls and message faults.
 
-A `Schedule` is a run that can be replayed, whole or in part. To record one, take
-`Simulation(..., record=True).run(...).schedule`, and pass it to `Simulation.replay`. Other random values, such as the
-duration of a sync or a message, follow from the seed. They come from separate streams, so omitting one decision does
-not change the others. Faults can also be scripted: `Simulation(..., faults=[...])` injects exactly those, while the
-clients' calls are drawn as usual.
+A schedule can be replayed in whole or in part. Get one from `Simulation(..., record=True).run(...).schedule`, and pass
+it to `Simulation.replay`. Other random values, such as disk and network latencies, are derived from the seed. They come
+from separate random streams, so removing one decision does not affect the others. You can also script the faults:
+`Simulation(..., faults=[...])` injects exactly those faults, while client calls stay random.
 
-Members are numbered from 1. Times are true simulated time in nanoseconds, starting at `START_NS`.
+Members are numbered from 1. Times are in nanoseconds on the simulator's global clock, which starts at `START_NS`.
 """
 
 from __future__ import annotations
@@ -49,12 +48,12 @@ class Fault:
 
     The meaning of the other fields depends on the kind:
 
-    - `other` is the other end of a cut or slow link (0 = all members), or the target of a transfer.
-    - `value` is the length of a pause, the distance of a clock's jump, or a coordinator's sleep. For a crash, it
-      decides how many unsynced writes survive. For a slow link, it is the time that each append with entries takes;
-      with 0, a single frame blocks the link until the fault ends.
-    - `rate_ppm` and `reading_ns` describe the clock from now on, or after a reboot. If `reading_ns` is 0, the machine
-      is not rebooted.
+    - `other` is the member at the far end of a cut or slow link (0 for all members), or the target of a transfer.
+    - `value` is the length of a pause, the size of a clock jump, or the delay of a late lease extension. For a crash,
+      it determines how many unsynced writes survive. For a slow link, it is the time taken to send each non-empty
+      append, and 0 blocks the link until the fault ends.
+    - `rate_ppm` and `reading_ns` set the clock's rate error and its reading, either immediately or after a reboot. If
+      `reading_ns` is 0, the machine is not rebooted.
 
     Use `Fault.membership` to build a membership change.
     """
@@ -77,8 +76,8 @@ class Fault:
         Args:
             at_ns: the simulated time of the request.
             member: the id of the member that gets the request, which should be the leader.
-            *changes: steps such as "add 4", "add-learner 4" or "remove 2". With none, the group leaves its joint
-                configuration.
+            *changes: steps such as "add 4", "add-learner 4" or "remove 2". Pass no steps to make the group leave its
+                joint configuration.
             transition: how the group passes through a joint configuration: "auto", "implicit" or "explicit".
         """
         value = 0
@@ -99,7 +98,7 @@ class Fault:
 
     @property
     def transition(self) -> str:
-        """The transition of a membership change."""
+        """How a membership change uses a joint configuration: "auto", "implicit" or "explicit"."""
         return TRANSITIONS[DIRECTIONS.index(self.direction)]
 
     def compiled(self) -> Record:
@@ -142,7 +141,7 @@ class Fault:
 
 @dataclass(frozen=True, kw_only=True)
 class Call:
-    """A client's call. `id` identifies the operation and seeds its random draws. A missing value is `ABSENT`."""
+    """A client request. `id` identifies it and seeds its random choices. `ABSENT` represents a missing value."""
 
     id: int
     client: int
@@ -179,10 +178,10 @@ class Call:
 
 @dataclass(frozen=True, kw_only=True)
 class Fate:
-    """What happened to the first message of a type that was sent on a link at or after this time.
+    """A message fault. It affects the first message of type `type` sent from `from_` to `to` at or after `at_ns`.
 
-    `what` combines `DROPPED`, `DUPLICATED` and `HELD` (delayed by an extra `held_ns`). `nth`, from 0, selects among
-    messages sent at the same instant.
+    `what` is a bit mask of `DROPPED`, `DUPLICATED` and `HELD` (delayed by an extra `held_ns`). If several such messages
+    are sent at the same instant, `nth` selects one of them, counting from 0.
     """
 
     at_ns: int
@@ -243,7 +242,7 @@ class Schedule:
         return len(self.faults) + len(self.calls) + len(self.fates)
 
     def dump(self) -> str:
-        """Serialise to JSON, for `load`."""
+        """Serialize the schedule to a JSON string that `load` can read. The workload is not included."""
         fields = dataclasses.asdict(dataclasses.replace(self, workload=None))
         del fields["workload"]
         return json.dumps(fields, indent=1)

@@ -1,10 +1,11 @@
 """A linearizability checker for any user-supplied sequential model.
 
-`tenure.sim.linearizability` checks registers, in compiled code. Here the user supplies the model: an initial state, and
-a step function from a state and a request to the next state and the answer. The search is Wing and Gong's, with Lowe's
-memoisation of visited states. It extends an order by any operation that was called before the first unordered one
-returned, if the model gives the recorded answer. If the order of the log is known, the search tries that order first,
-which verifies a linearizable history quickly. The result does not depend on that order.
+Unlike `tenure.sim.linearizability`, which only checks registers, this checker takes a model from the user: an initial
+state, and a step function that maps a state and a request to the next state and a result.
+
+It uses Wing and Gong's algorithm, with Lowe's memoization of visited states. The search builds a sequential order one
+operation at a time. An operation can come next if it was called before any remaining operation returned, and the model
+produces its recorded result. If the log order is known, it is tried first, which only affects the search's speed.
 
 A client that pipelines requests expects them to take effect in the order sent, although their intervals overlap.
 `Asked.turn` records that order.
@@ -41,9 +42,9 @@ class SequentialModel(Protocol):
 class Asked:
     """One operation. If `ret_ns` is None, its outcome is unknown and `answer` is ignored.
 
-    `place` is the operation's position in the order to try first. The optional `turn` numbers the requests of one
-    client. No request takes effect before an answered request of the same client with a lower `turn`. So a read never
-    shows the effect of a later request on its own connection.
+    `place` is a sort key that determines which order the search tries first. `turn`, if set, is the request's sequence
+    number within its client. A request cannot take effect before an answered request from the same client with a lower
+    `turn`, so a read never sees the effect of a later request on its own connection.
     """
 
     client: int
@@ -57,9 +58,10 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class Stuck:
-    """A failed search: no valid order includes `operation`.
+    """Describes a failed search, which could not fit `operation` into any valid order.
 
-    The longest valid order has `explained` operations, after which the model predicts the answer `expected`.
+    `explained` is the length of the longest valid order. `expected` is the model's result for `operation` at that
+    point.
     """
 
     operation: Asked
@@ -69,7 +71,7 @@ class Stuck:
 
 
 def explain_history(asked: Iterable[Asked], model: SequentialModel, max_steps: int = 2_000_000) -> Stuck | None:
-    """Return None if the model explains the history, else where the search got stuck."""
+    """Return None if the history is linearizable under the model, or else a `Stuck` that describes the failure."""
     parts: dict[Hashable, list[Asked]] = {}
     partition = getattr(model, "partition", None)
     for operation in asked:
@@ -84,7 +86,10 @@ def explain_history(asked: Iterable[Asked], model: SequentialModel, max_steps: i
 
 
 class Search:
-    """The search over one partition. Calls and returns form a doubly linked list in time order, calls first."""
+    """Searches one partition for a valid order.
+
+    Call and return events are kept in a doubly linked list, sorted by time. In a tie, calls come before returns.
+    """
 
     def __init__(self, operations: Sequence[Asked], model: SequentialModel) -> None:
         self.operations = operations
@@ -110,7 +115,7 @@ class Search:
         self.earlier = self.earlier_requests()
 
     def earlier_requests(self) -> list[int]:
-        """Map each operation to its client's previous answered one, or to the operation count if there is none."""
+        """For each operation, find the index of its client's previous answered one, or `len(operations)` if none."""
         size = len(self.operations)
         earlier = [size] * size
         last: dict[int, int] = {}
@@ -141,7 +146,7 @@ class Search:
             self.before[self.after[node]] = node
 
     def candidates(self) -> list[int]:
-        """Return the operations that may come next: those called before the first return, in each client's order."""
+        """Return the operations that may come next without violating real-time order or a client's request order."""
         indexes = []
         node = self.after[self.head]
         while node < len(self.operations):
@@ -159,7 +164,7 @@ class Search:
         return node - len(self.operations)
 
     def run(self, max_steps: int) -> Stuck | None:
-        """Search for an order. Returns None if one exists, else where the search got stuck."""
+        """Search for a valid order. Returns None on success, or a `Stuck` that describes the failure."""
         operations, model = self.operations, self.model
         open_ = sum(operation.ret_ns is not None for operation in operations)
         state: Any = model.initial()

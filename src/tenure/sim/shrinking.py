@@ -1,16 +1,16 @@
-"""Shrinks a failing run: fewer faults, calls, message fates and members, less randomness and less time.
+"""Shrinks a failing run to a shorter one with fewer faults, calls, members and sources of randomness.
 
     report = Simulation(7, profile, {"H12"}, record=True).run(operations=30_000)
     small = shrink(report.schedule)
     print(small.describe())
 
 The method is delta debugging (Zeller and Hildebrandt, 2002) over the recorded schedule: omit a part, replay the rest,
-and keep the smaller schedule if it still fails. The failure must be of the same kind: the same invariant, a
-non-linearizable history, or a bound on liveness. All invariants of lease safety count as one kind.
+and keep the smaller schedule if it still fails in the same way. That means breaking the same invariant, exceeding the
+same liveness limit, or again producing a non-linearizable history. The lease safety invariants all count as one.
 
-If guards are off, the smaller schedule must also pass with the guards on. Without that control run, a liveness failure
-keeps all its calls, because a run without calls trivially makes no progress. Every step is a replay, so the result is a
-run that fails.
+If the original run only fails because guards are off, each smaller schedule must also pass with the guards on.
+Otherwise, client calls are never removed from a liveness failure, since a run without calls trivially makes no
+progress. Every candidate is replayed, so the result is guaranteed to fail.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ _PLAIN: tuple[dict[str, int], ...] = (
 
 
 def signature(report: SimulationReport) -> str:
-    """Return the kind of failure that a shrunk run must reproduce; empty if the run passed."""
+    """Return the kind of failure that a shrunk run must reproduce, or "" if the run passed."""
     for violation in report.violations:
         if isinstance(violation, StaleHistory):
             return UNEXPLAINED
@@ -69,7 +69,7 @@ def signature(report: SimulationReport) -> str:
 
 
 def minimize(parts: Sequence[T], fails: Callable[[list[T]], bool]) -> list[T]:
-    """Delta debugging: return a failing sublist from which no part can be removed. `parts` itself must fail."""
+    """Use delta debugging to find a minimal sublist for which `fails` is true. `fails(parts)` must be true."""
     kept = list(parts)
     if kept and fails([]):
         return []
@@ -92,7 +92,10 @@ class Exhausted(Exception):
 
 @dataclass
 class Shrinking:
-    """The state of a search. `smallest` is the best schedule so far, `wanted` its signature; `runs` counts replays."""
+    """The state of the shrinker.
+
+    `smallest` is the best schedule so far, `wanted` is the failure to reproduce, and `runs` counts the attempts.
+    """
 
     smallest: Schedule
     wanted: str
@@ -108,7 +111,7 @@ class Shrinking:
         return self.runs >= self.max_runs or time.monotonic() > self.deadline
 
     def attempt(self, schedule: Schedule) -> bool:
-        """Replay `schedule`. If it fails in the wanted way, keep it as `smallest`, truncated at the failure."""
+        """Replay `schedule`. If it reproduces the failure, truncate it at that point and keep it as `smallest`."""
         if self.exhausted:
             raise Exhausted
         self.runs += 1
@@ -128,7 +131,7 @@ class Shrinking:
         return True
 
     def leave_out(self) -> None:
-        """Remove the calls, faults and fates that the failure does not need."""
+        """Remove the calls, faults and message faults that are not needed to reproduce the failure."""
         for name in ("calls", "faults", "fates"):
             if name == "calls" and self.wanted in _LIVENESS and not self.guarded:
                 continue
@@ -140,7 +143,10 @@ class Shrinking:
             minimize(getattr(self.smallest, name), fails)
 
     def ordinary(self) -> None:
-        """Reset profile fields to their defaults where the failure allows, starting with those a replay ignores."""
+        """Reset profile fields to their defaults as long as the run still fails.
+
+        The fields that a replay ignores are tried first, all together.
+        """
         usual = Profile()
         differ = [
             field.name
@@ -291,8 +297,8 @@ def shrink(
 
     Args:
         schedule: a recorded run that fails.
-        max_runs: the limit on simulated runs.
-        max_seconds: the time limit of the search.
+        max_runs: the maximum number of candidate schedules to try.
+        max_seconds: the maximum time to spend searching.
         on_progress: called with the search state whenever a smaller schedule is found.
 
     Raises:

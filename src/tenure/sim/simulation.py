@@ -3,7 +3,7 @@
     report = Simulation(seed=7, profile=PROFILES["swarm"]).run(operations=20_000)
     assert report.ok, report.explain()
 
-With a `workload` the members run the user's own state machine, not the built-in registers (`tenure.sim.machines`).
+Pass a `workload` to run your own state machine instead of the built-in registers (see `tenure.sim.machines`).
 
 `run` simulates in compiled code without the GIL, checks the invariants after every event, and passes the history to the
 linearizability checker. A Simulation is not thread-safe, but separate simulations can run in parallel.
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 __all__ = ["GUARDS", "InvariantViolation", "Simulation", "SimulationReport", "StaleHistory"]
 
-# The guards that the proof build can switch off, with their numbers.
+# The guards that can be disabled in the simulator's build of the core, and each guard's bit number.
 GUARDS: dict[str, int] = {
     "H01": 1,
     "H02": 2,
@@ -58,7 +58,7 @@ GUARDS: dict[str, int] = {
     "H34": 34,
     "H35": 35,
     "H65": 58,
-    # guards of grants
+    # guards for read grants
     "H36": 36,
     "H37": 37,
     "H38": 38,
@@ -70,7 +70,7 @@ GUARDS: dict[str, int] = {
     "H44": 53,
     "H45": 55,
     "H46": 56,
-    # guards of leader-side evaluation
+    # guards for request evaluation on the leader
     "S01": 41,
     "S04": 44,
     "S05": 45,
@@ -81,8 +81,8 @@ GUARDS: dict[str, int] = {
     "S19": 59,
 }
 
-# Bugs that can be switched on in the simulated host, to show that the checks find them. Some break no invariant and
-# only stall the group. They are found because a run fails if no operation succeeds for too long.
+# Deliberate bugs that can be enabled in the simulated host, to verify that the checks catch them. Some only stall the
+# group without breaking an invariant. Those are caught because a run fails if no operation succeeds for too long.
 PLANTED: dict[str, int] = {
     "lost-wakeup": 40,
     "lease-by-progress": 57,
@@ -115,7 +115,7 @@ class InvariantViolation:
 
 @dataclass(frozen=True)
 class StaleHistory:
-    """The clients' history of one key is not linearizable."""
+    """Reports that the client history for a key is not linearizable."""
 
     key: int
     operation: Operation | None
@@ -163,7 +163,7 @@ class SimulationReport:
 
     @property
     def ok(self) -> bool:
-        """Whether no violation was found and the checker finished every key."""
+        """Whether no violation was found and the checker reached a verdict for every key."""
         return not self.violations and not self.undecided_keys
 
     @property
@@ -173,7 +173,7 @@ class SimulationReport:
 
     @property
     def schedule(self) -> Schedule:
-        """The decisions so far, for a replay. Available with `record=True` and in replays."""
+        """The run so far, as a replayable `Schedule`. Requires `record=True`, unless the run is itself a replay."""
         faults, calls, fates = self._simulator.record()
         return dataclasses.replace(
             self._world,
@@ -197,9 +197,9 @@ class SimulationReport:
 class Simulation:
     """One simulated cluster. The same seed, profile and guards give the same run.
 
-    `guards_off` names guards to switch off, such as "H12". Only the simulator's build of the core allows that. With
-    `invariants=False`, only the clients' history is checked. The run is the same, except that it does not end at the
-    first violation of an invariant. `trace=True` keeps the last few thousand events as text.
+    `guards_off` names safety mechanisms to disable, such as "H12". They can only be disabled in the simulator. With
+    `invariants=False`, only the client history is checked, so the run continues past any invariant violation but is
+    otherwise identical. `trace=True` keeps the last few thousand events as text.
     """
 
     def __init__(
@@ -218,7 +218,7 @@ class Simulation:
 
         Args:
             seed: determines every random decision.
-            profile: the simulated group, its clients and its faults.
+            profile: describes the group, the clients and the faults to simulate.
             guards_off: the names of safety mechanisms to switch off.
             invariants: whether to check invariants as well as the clients' history.
             trace: whether to include an event trace in the report.
@@ -284,7 +284,7 @@ class Simulation:
         )
 
     def run(self, *, operations: int | None = None, until_ns: int | None = None) -> SimulationReport:
-        """Simulate until a limit or a violation is reached, and return a `SimulationReport`.
+        """Run until a limit is reached or a violation is found, and return a `SimulationReport`.
 
         Args:
             operations: stop once this many client operations have completed in total.

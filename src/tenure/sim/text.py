@@ -1,6 +1,6 @@
 """Writes and parses a schedule as editable text, in the data-driven test runner's scenario format.
 
-    # what it is about
+    # a description of the scenario
     world seed=1 members=3 keys=1 until=228.784000
     1.000000 partition 1 until=500.000000
     2.500000 client 0 set 7 key 0 at 2 until=300.000000 #12
@@ -16,13 +16,15 @@
     ----
     found: a lease read is served where not everything applied elsewhere is applied
 
-Times are milliseconds of true time since the beginning. The options of `world` are the fields that differ from
-`tenure.sim.Profile()`. The lines below `world` are the decisions, in any order. A fault's line has its kind, its
-member, and `other=`, `to=` (of a transfer), `direction=out|in`, `from=`, `until=`, `lasts=` (pause, sleep of a late
-extension), `by=` (jump), `rate=` in ppm, `reading=` (reboot). A crash loses all unsynced writes, unless `luck=` lets
-some survive. A change is `change 1 (add 4, remove 2) transition=explicit`. A call may end with its number in the
-recorded run, which seeds its random draws. `drop`, `duplicate` and `hold ... lasts=` affect the next message of that
-type on that link.
+Times are in simulated milliseconds since the start of the run. The `world` line lists the profile fields that differ
+from their defaults. It is followed by one line per decision, in any order:
+
+- A fault gives its kind and member, followed by options: `other=`, `to=` (transfer target), `direction=out|in`,
+  `from=`, `until=`, `lasts=` (length of a pause or lease extension delay), `by=` (size of a clock jump), `rate=` (in
+  ppm) and `reading=` (clock reading after a reboot). A crash loses all unsynced writes, unless `luck=` keeps some.
+- A membership change looks like `change 1 (add 4, remove 2) transition=explicit`.
+- A client call may end with its id from the recorded run, such as `#12`, which seeds the call's random choices.
+- `drop`, `duplicate` and `hold ... lasts=` affect the next message of the given type on the given link.
 """
 
 from __future__ import annotations
@@ -59,7 +61,8 @@ __all__ = ["BadScenario", "outcome", "read_world", "render"]
 NOTHING = "nothing found"
 LASTING = {"pause": "lasts", "late_extension": "lasts", "clock_jump": "by", "slow_link": "append"}
 FATES = {"drop": DROPPED, "duplicate": DUPLICATED, "hold": HELD}
-FIRST_OWN_NUMBER = 1 << 40  # the first id for calls that have no number from a recorded run
+# Calls without an explicit `#id` are numbered from here.
+FIRST_OWN_NUMBER = 1 << 40
 
 FAULT = re.compile(r"(?P<kind>[a-z-]+) (?P<member>\d+)(?: \((?P<changes>[^)]*)\))?(?P<rest>.*)")
 CALL = re.compile(

@@ -1,4 +1,4 @@
-"""Test support: `sandbox` for a service's own tests, `Cluster` for real members, and their pytest fixtures."""
+"""Testing tools: an in-memory store (`sandbox`), an in-process `Cluster`, and pytest fixtures for both."""
 
 from __future__ import annotations
 

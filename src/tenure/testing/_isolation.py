@@ -24,7 +24,9 @@ def isolate() -> None:
 
 
 def sandbox() -> Sandbox:
-    """Return this process's sandbox. After the first call, `tenure.open` and `tenure.connect` return its store.
+    """Return this process's sandbox, creating it if necessary.
+
+    After the first call, `tenure.open` and `tenure.connect` return the sandbox's store.
 
     Raises:
         InvalidArgument: the process has already opened a real store.

@@ -49,7 +49,10 @@ class Declared:
 
 
 class DrivenScheduler(Scheduler):
-    """Runs schedules on demand. Redeclaring a name replaces the schedule, as each test may restart the application."""
+    """Runs schedules on demand.
+
+    Declaring a name again replaces the earlier schedule, because each test may restart the application.
+    """
 
     def __init__(self, backend: Backend) -> None:
         super().__init__(backend, {})

@@ -87,7 +87,7 @@ class Sandbox:
         if keys:  # delete instead of flushing, which would end the application's watches
             backend.send(commands.delete(keys), None)
         for feed, first in self._first_states.items():
-            # With its key deleted, a field without a default would keep its value from the last test.
+            # A field without a default keeps its value when its key is deleted, so it must be reset explicitly.
             if feed.wait(SETTINGS_S) and feed.state.errors:
                 feed.fall_back_to(first, SETTINGS_S)
         self._scheduler.is_in_test = True
@@ -117,8 +117,9 @@ class Sandbox:
     def advance(self, by: Duration) -> None:
         """Move the store's clock forward. Keys expire, rate limits recover, and jobs run in order as they fall due.
 
-        If a job raises, the exception propagates and the clock is only advanced as far as that run. Jobs do not run
-        during a simulated outage. Held locks do not expire, since their holders would have renewed them.
+        If a job raises an exception, the clock stops advancing at that job's due time and the exception propagates.
+        Jobs do not run during a simulated outage. Held locks do not expire, since their holders would have renewed
+        them.
 
         Args:
             by: seconds or a `timedelta`, from 0 to 100 years.
@@ -168,7 +169,7 @@ class Sandbox:
     def run_job(self, job: str | Schedule[..., Any]) -> Any:
         """Run a scheduled job now and record the run. Returns the job's result, or raises its exception.
 
-        With `run_job`, a synchronous job runs in the calling thread, and so inside the test's database transaction.
+        `run_job` runs a synchronous job in the calling thread, so the job shares the test's database transaction.
 
         Args:
             job: the schedule's name, or the function decorated with `store.every`.
@@ -186,7 +187,7 @@ class Sandbox:
         return self._scheduler.run(schedule, clock.wall_ms())
 
     async def run_job_async(self, job: str | Schedule[..., Any]) -> Any:
-        """Run a scheduled job now, and return its result or raise its exception. Use this for jobs on the test's loop.
+        """Run a scheduled job now and return its result. Use this if the job runs on the test's event loop.
 
         See `Sandbox.run_job`.
         """

@@ -55,7 +55,10 @@ class SandboxStore(WithoutMember):
         self._background = SandboxServices(self._groups, self, scheduler)
 
     def _limiter_of(self, key: Key) -> None:
-        """Disable the local limiter, so limits are exact. It would use the real clock and leak between tests."""
+        """Disable the local limiter so that limits are exact.
+
+        The local limiter would use the real clock, and carry its state over from one test to the next.
+        """
 
     def _end_services(self, timeout_s: float | None = None, caller: Caller | None = None) -> None:
         pass

@@ -1,8 +1,8 @@
 """`Cluster`: several members of one group in this process, with real sockets, logs and disk syncs.
 
 The members behave as in production, except that they start faster: the first member campaigns as soon as it can reach
-the others, without waiting for an election timeout. A leader that is stopped gracefully hands over immediately. After
-an abrupt stop, the others wait for their lease promises to expire, as usual.
+the others, without waiting for an election timeout. A leader that is stopped gracefully transfers leadership
+immediately. If it is stopped abruptly, the others must wait out its lease before electing a new leader, as usual.
 """
 
 from __future__ import annotations
@@ -47,7 +47,8 @@ class Cluster:
         addresses: the members' peer addresses, by id.
         engines: the running members, by id.
         stores: each running member's key-value store, by id.
-        replicas: each running member's `Replicated`, by id, if `machine` is a class with commands.
+        replicas: each running member's `Replicated` object, by id. Empty unless `machine` is a class with `@command`
+            methods.
     """
 
     def __init__(
@@ -64,12 +65,14 @@ class Cluster:
 
         Args:
             size: the number of members.
-            machine: creates each member's state machine, available as `engines[id].state_machine`. It may also be a
-                class for `Replicated`, available as `replicas[id]`.
+            machine: a factory for each member's state machine, which is then available as `engines[id].state_machine`.
+                You can also pass a class written for `Replicated`, and use it through `replicas[id]`.
             directory: the parent of the members' data directories. Defaults to a temporary one that `close` removes.
-            config: the settings of every member.
-            redis: whether to serve Redis clients and `tenure.connect`, at `engines[id].redis_address`.
-            groups: the number of groups (`engines[id].groups`). The first member initially leads all of them.
+            config: the configuration to use for all members.
+            redis: whether each member accepts connections from Redis clients and `tenure.connect`. The address is
+                `engines[id].redis_address`.
+            groups: the number of Raft groups that each member runs, available as `engines[id].groups`. Member 1
+                initially leads all of them.
         """
         if size < 1:
             raise InvalidArgument("size: a cluster must have at least one member", field="size")
@@ -123,7 +126,7 @@ class Cluster:
 
         Args:
             id: the member's id, from 1 to the cluster's size.
-            machine: overrides the cluster's `machine` for this start, for example to test an upgrade.
+            machine: a state machine factory to use instead of the cluster's, for example to test an upgrade.
 
         Raises:
             InvalidArgument: the member is already running.

@@ -1,1 +1,1 @@
-"""`tenure bench --leases`: reads under a lease against ReadIndex, with a delay between the members."""
+"""`tenure bench --leases`: compares lease reads with ReadIndex reads at several simulated network delays."""

@@ -35,7 +35,8 @@ KEY, VALUE = b"flag", b"v" * 64
 SCRIPT = b"if redis.call('EXISTS', KEYS[1]) == 1 then return redis.call('GET', KEYS[1]) end"
 TABLE, ITEM_KEY = "flags", {"name": {"S": KEY.decode()}}
 HTTP_OK = b"HTTP/1.1 200"
-# Prefixes of the replies after a timeout waiting for a leader or a majority. 500 is DynamoDB's UNKNOWN.
+# Prefixes of the error replies that a member sends when it times out waiting for a leader or a majority. HTTP 500 is
+# the DynamoDB equivalent of -UNKNOWN.
 AFTER_A_STALL = (b"-CLUSTERDOWN", b"-TRYAGAIN", b"-UNKNOWN", b"-LOADING", b"HTTP/1.1 500", b"HTTP/1.1 503")
 REPLY_LIMIT_S = 20.0
 
@@ -99,7 +100,7 @@ def prepared_get(port: int) -> Exchange:
 
 
 def prepared_script(port: int) -> Exchange:
-    """Load a script that reads `KEY` twice, and return its `EVALSHA`."""
+    """Load a script that reads `KEY` twice, and return an `EVALSHA` request that runs it."""
     digest = hashlib.sha1(SCRIPT, usedforsecurity=False).hexdigest().encode()
     once(redis_exchange(port, digest, b"SCRIPT", b"LOAD", SCRIPT))
     return redis_exchange(port, VALUE, b"EVALSHA", digest, b"1", KEY)
@@ -120,6 +121,6 @@ class Clients:
     """Runs the clients in a separate process, as in a real deployment."""
 
     def time(self, exchange: Exchange, load: Load, seconds: float) -> array[int]:
-        """Return the nanoseconds of each exchange under this load."""
+        """Repeat the exchange under `load`, and return the latencies in nanoseconds."""
         with contextlib.ExitStack() as stack:
             return timed([stack.enter_context(connected(exchange)) for _ in range(load.callers)], load, seconds)

@@ -30,7 +30,8 @@ __all__ = ["CALLS", "GET", "Cluster", "lacking_extra", "wait_until"]
 GET, REDIS_GET, SCRIPT, GET_ITEM = CALLS = ("get", "Redis GET", "Lua script", "GetItem")
 EXTRAS = {SCRIPT: ("redis", "lupa"), GET_ITEM: ("dynamodb", "httptools msgspec")}
 IDS = (1, 2, 3)
-LINKS = tuple(permutations(IDS, 2))  # the relay's routes as (source, target); the probe's route comes after these
+# The relay's routes between members, as (source, target). The relay has one more route, used by `round_trips`.
+LINKS = tuple(permutations(IDS, 2))
 WAIT_LIMIT_S = 30.0
 
 
@@ -63,13 +64,13 @@ class Cluster:
 
     Attributes:
         leader: member 1.
-        followers: the other two.
-        exchanges: the prepared requests for the `CALLS` that use a socket and whose extra is installed.
+        followers: members 2 and 3.
+        exchanges: a prepared request for each network call in `CALLS`, omitting those whose dependencies are missing.
         write: the request that writers send.
     """
 
     def __init__(self, directory: Path, reads: Reads, start_leader: Callable[..., Served] = Remote) -> None:
-        """`start_leader` takes the arguments of `Remote`."""
+        """Start the cluster. `start_leader` creates member 1, and is called with the same arguments as `Remote`."""
         with contextlib.ExitStack() as stack:
             probed = stack.enter_context(socket.create_server((HOST, 0)))
             ports = dict(zip(IDS, stack.enter_context(reserved_ports(len(IDS))), strict=True))
@@ -111,14 +112,15 @@ class Cluster:
         def leads() -> object:
             for follower in self.followers:
                 if follower.call("leads"):
-                    with contextlib.suppress(RemoteFailure):  # an election came first
+                    # The member may have lost leadership since the check.
+                    with contextlib.suppress(RemoteFailure):
                         follower.call("hand_over", 1)
             return self.leader.call("leads")
 
         wait_until(leads, "member 1 to lead")
 
     def set_delay(self, delay_ms: int) -> None:
-        """Delay all bytes between the members, in each direction."""
+        """Set the one-way network delay between the members."""
         self._relay.call("set_delay", delay_ms / 1e3)
 
     def round_trips(self, count: int) -> array[int]:

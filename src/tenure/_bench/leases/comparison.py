@@ -1,6 +1,6 @@
-"""Alternately sends the same calls to two clusters that differ only in `reads`.
+"""Sends the same calls alternately to two clusters, one using lease reads and the other ReadIndex.
 
-Each round measures every row, so that changes in the machine's speed affect them all.
+Every round measures all rows of the results table, so that changes in the machine's speed affect them equally.
 """
 
 from __future__ import annotations
@@ -34,14 +34,16 @@ ONE_CALLER = Load("one caller")
 MANY_CALLERS = Load("64 callers", callers=64, rate=1000)
 BESIDE_WRITERS = MANY_CALLERS._replace(name="beside writers", has_writers=True)
 WRITERS = Load("writers", callers=16, rate=500)
-# The rows with writers cover every delay. One delay without writers is enough to show what the writers cost.
+# Many callers are measured at every delay with writers, but at only one delay without. That is enough to show how much
+# the writers slow down reads.
 DELAYS_OF = {ONE_CALLER: DELAYS_MS, MANY_CALLERS: (1,), BESIDE_WRITERS: DELAYS_MS}
 ROUNDS_LIMIT_S = 150.0  # a slow machine gets fewer rounds
-ROUND_TRIPS = 5  # probes of the relay per single-caller row
+# The number of times that the relay's round-trip time is sampled after each single-caller row.
+ROUND_TRIPS = 5
 
 
 class Size(NamedTuple):
-    """The number of rounds, and the time spent on each side of a row per round."""
+    """The number of rounds, and the duration of each measurement within a round."""
 
     rounds: int
     seconds: float
@@ -51,7 +53,7 @@ FULL, SHORT = Size(5, 0.5), Size(1, 0.04)
 
 
 def run(size: Size, directory: Path | None, report: Callable[[str, float], None]) -> Comparison:
-    """Measure all rows, and then the timeline. Calls `report` with the next step and the fraction completed."""
+    """Measure all rows, then record a leader being cut off. `report` receives the next step and the fraction done."""
     began = time.monotonic()
     calls = [call for call in CALLS if lacking_extra(call) is None]
     rows = [Row(call, load, delay_ms) for load, delays in DELAYS_OF.items() for call in calls for delay_ms in delays]
@@ -92,7 +94,7 @@ def run(size: Size, directory: Path | None, report: Callable[[str, float], None]
 
 
 def measure(cluster: Cluster, row: Row, side: Side, seconds: float, readers: Remote, writers: Remote) -> None:
-    """Add one round to a side of a row."""
+    """Run one round of the row's calls against `cluster`, and add the results to `side`."""
     cluster.await_leader()
     before = cluster.leader.call("counts")
     if row.load.has_writers:

@@ -39,7 +39,7 @@ def nothing() -> None:
 
 
 def timed(calls: Sequence[Callable[[], object]], load: Load, seconds: float) -> array[int]:
-    """Return the nanoseconds of each call. `calls` has one function for each caller."""
+    """Run the load, and return the latencies in nanoseconds. `calls` must have one function per caller."""
     if load.rate is None:
         return one_after_another(calls[0], seconds)
     return at_fixed_rate(calls, load.rate, seconds)
@@ -59,7 +59,7 @@ def one_after_another(call: Callable[[], object], seconds: float) -> array[int]:
 
 
 def at_fixed_rate(calls: Sequence[Callable[[], object]], rate: int, seconds: float) -> array[int]:
-    """Time each call from when it was due, so that a stall also counts against the calls that it held up."""
+    """Measure each call from its scheduled start, so that a stall also counts against the calls queued behind it."""
     clock, gap_ns = time.perf_counter_ns, 10**9 // rate
     start: list[int] = []
     # The first call is due once the barrier has woken all threads.

@@ -42,8 +42,8 @@ class Counts(NamedTuple):
     """A member's read counters.
 
     Attributes:
-        rounds: how often the member has asked a quorum. Reads that arrive together can share a round.
-        misses: the reads that no lease covered.
+        rounds: the number of quorum round trips made for reads. Concurrent reads can share one.
+        misses: the number of reads that could not be served under a lease.
     """
 
     rounds: int
@@ -90,7 +90,7 @@ class Recording(Generic[T]):
 
 
 class Member:
-    """A member with the default timers. See `Cluster`."""
+    """One member of a `Cluster`, using the default election and lease timing."""
 
     def __init__(self, directory: str, cluster_id: bytes, id: int, addresses: dict[int, str], reads: Reads) -> None:
         """Start the member, which reaches its peers at `addresses`."""
@@ -107,13 +107,14 @@ class Member:
         self._closing = contextlib.ExitStack()
         logger = logging.getLogger("tenure")
         self._closing.callback(logger.setLevel, logger.level)
-        logger.setLevel(logging.ERROR)  # a leader is cut off on purpose
+        # The benchmark cuts off the leader on purpose, so suppress the resulting warnings.
+        logger.setLevel(logging.ERROR)
         self._closing.callback(self.engine.close, graceful=False)
         self.store = Store(self.engine)
         self._recording: Recording[Read | Write] | None = None
 
     def leads(self) -> bool:
-        """Whether this member leads, and holds a lease if its reads use one."""
+        """Whether this member is the leader and, if it uses lease reads, holds a lease."""
         has_lease = self.engine.try_lease_read() is not None
         return self.engine.state is State.LEADER and (has_lease or self.engine.config.reads == "read_index")
 
@@ -146,7 +147,7 @@ class Member:
         return Counts(self.engine.status().counters["reads"], misses)
 
     def time_get(self, load: Load, seconds: float) -> array[int]:
-        """Return the nanoseconds of each `get` under this load."""
+        """Call `get` under `load`, and return the latencies in nanoseconds."""
         return timed([partial(self.store.get, KEY)] * load.callers, load, seconds)
 
     def time_nothing(self, load: Load, seconds: float) -> array[int]:
@@ -154,11 +155,11 @@ class Member:
         return timed([nothing] * load.callers, load, seconds)
 
     def start_reading(self) -> None:
-        """Read the counter until `stop`."""
+        """Read the counter repeatedly in the background, until `stop` is called."""
         self._recording = Recording(self._read, READ_PAUSE_S)
 
     def start_writing(self) -> None:
-        """Increment the counter until `stop`."""
+        """Increment the counter repeatedly in the background, until `stop` is called."""
         self._recording = Recording(self._write, WRITE_PAUSE_S)
 
     def latest(self) -> Read | Write | None:
@@ -166,7 +167,7 @@ class Member:
         return self._recording.results[-1] if self._recording is not None and self._recording.results else None
 
     def stop(self) -> list[Read | Write]:
-        """Stop reading or writing. Returns all reads or writes."""
+        """Stop the background thread, and return the reads or writes that it recorded."""
         recording, self._recording = self._recording, None
         return [] if recording is None else recording.stop()
 

@@ -32,8 +32,10 @@ if TYPE_CHECKING:
 
 __all__ = ["write_delays", "write_timeline"]
 
-STALE = "#d946ef"  # red would look like ReadIndex
-BANDS = (0.99, 0.9)  # one caller makes too few calls for a p99 at a round trip of 20 ms
+STALE = "#d946ef"  # magenta, because red is too close to the ReadIndex colour
+# The shaded band extends to p99 if there are enough samples, or else to p90. With a 20 ms round trip, a single caller
+# makes too few calls for a p99.
+BANDS = (0.99, 0.9)
 
 
 def titled(height: float, title: str, caption: str) -> Any:
@@ -83,7 +85,8 @@ def write_delays(comparison: Comparison, path: Path) -> None:
 def percentiles_of(row: Row, fraction: float) -> list[float]:
     """Return a percentile over all rounds, for lease reads and for ReadIndex.
 
-    The median round differs between rows, so using it would plot changes in the machine's speed as a slope.
+    Using only the median round would be misleading. Each row can have a different median round, so changes in the
+    machine's speed would look like an effect of the delay.
     """
     return [percentile(sorted(side.timings.all()), fraction) for side in (row.lease, row.read_index)]
 

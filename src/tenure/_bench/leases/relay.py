@@ -1,6 +1,7 @@
 """A TCP relay on loopback that delays or holds back traffic. It needs no privileges.
 
-Each chunk's delay starts when it arrives, so chunks overlap as on a real link. One thread moves all bytes.
+Each chunk is delayed from the moment it arrives, so several can be in flight at once, as on a real link. A single
+thread forwards all traffic.
 """
 
 from __future__ import annotations
@@ -77,7 +78,7 @@ class Relay:
         while not self._is_closed:
             wait_s = self._deliver()
             sources = [source for source, direction in self._directions.items() if direction.is_open]
-            # `select` takes microseconds, where `poll` and `epoll` would round up to a millisecond.
+            # Use `select` for its microsecond timeouts. `poll` and `epoll` would round up to a millisecond.
             for ready in select.select([*self._listeners, *sources], (), (), wait_s)[0]:
                 if ready in self._directions:
                     self._receive(ready)

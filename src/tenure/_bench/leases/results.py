@@ -24,7 +24,7 @@ MAX_PERCENT_WITH_MESSAGES = Goal("value", "<=", 0.01)
 
 @dataclass(slots=True)
 class Side:
-    """The timings for one table row, measured with one value of `reads`."""
+    """One cluster's measurements (lease reads or ReadIndex) for one table row."""
 
     timings: Rounds = field(default_factory=Rounds)
     rounds: int = 0  # quorum rounds
@@ -72,12 +72,12 @@ class Row:
 
     @property
     def medians_ns(self) -> tuple[float, float]:
-        """The p50 of the lease and of ReadIndex, in the round with the median ratio."""
+        """The p50 latencies of lease reads and ReadIndex reads, from the round in which their ratio is the median."""
         return median_round(zip(self.lease.medians_ns, self.read_index.medians_ns, strict=True))
 
     @property
     def ratio(self) -> float:
-        """ReadIndex's p50 as a multiple of the lease's."""
+        """The p50 latency of ReadIndex reads divided by that of lease reads."""
         lease_ns, read_index_ns = self.medians_ns
         return read_index_ns / lease_ns
 
@@ -103,8 +103,8 @@ class Comparison:
     Attributes:
         rows: the table's rows, in order.
         round_trips_ns: the median round trip through the relay, keyed by the delay in milliseconds.
-        clock_ns: what reading the clock adds to each timing.
-        wakeup_ns: the median timing of an empty function at the fixed rate, where a caller must first wake up.
+        clock_ns: the overhead that reading the clock adds to each timing.
+        wakeup_ns: the median time that a caller takes to wake up under a fixed-rate load, measured with an empty call.
         timeline: the events after the leader was cut off.
         skipped: the skipped calls, each with an installation hint.
         seconds: how long the run took.

@@ -1,7 +1,7 @@
 """Cuts off a leader that holds a lease, records its reads, and checks whether any were stale.
 
-The leader reads a counter all the time, and a follower increments it. A read is stale if it returns less than an
-increment that was acknowledged before the read began.
+The leader reads a counter continuously while a follower increments it. A read is stale if it misses an increment that
+was acknowledged before the read began.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Timeline:
 
     @property
     def events_ms(self) -> dict[str, float]:
-        """The time of each event after the cut. For the last lease read, this is its start."""
+        """The time of each event, in milliseconds after the cut. The last lease read is timed by when it began."""
         first_write = next(write for write in self.writes if write.term > self.term)
         expiry_ns = max(read.lease_expiry_ns for read in self.reads if read.ended_ns < self.reconnected_ns)
         return {
@@ -89,7 +89,8 @@ def record(cluster: Cluster) -> Timeline:
     cluster.set_delay(DELAY_MS)
     for _ in range(ATTEMPTS):
         timeline, has_led = attempt(cluster)
-        if has_led and timeline.lease_reads:  # otherwise the machine has stalled for as long as a lease lasts
+        # This is only false if the machine stalled for a whole lease period, in which case we try again.
+        if has_led and timeline.lease_reads:
             return timeline
         if timeline.stale_reads:
             raise RuntimeError(f"{len(timeline.stale_reads)} reads were stale")
@@ -97,7 +98,7 @@ def record(cluster: Cluster) -> Timeline:
 
 
 def attempt(cluster: Cluster) -> tuple[Timeline, bool]:
-    """Cut the leader off once. Return the timeline, and whether it was still the leader at the cut."""
+    """Cut off member 1 once. Returns the timeline, and whether that member was still the leader when it was cut off."""
     reader, writer = cluster.leader, cluster.followers[0]
 
     def has_written_after(term: int) -> bool:
