@@ -110,7 +110,7 @@ class Clients:
         before = succeeded()
         measured = measure_cost(self.members.processes, partial(self._h2load, method, requests, connections, pipeline))
         if (count := succeeded() - before) < measured.answers.count:
-            raise RuntimeError(f"only {count:.0f} of {measured.answers.count} calls of etcd's {method} succeeded")
+            raise RuntimeError(f"only {count:.0f} of {measured.answers.count} {method} calls to etcd succeeded")
         return measured
 
     def gateway(self, method: Method, connections: int) -> LoadCost:

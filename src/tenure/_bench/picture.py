@@ -135,7 +135,7 @@ def new_figure(height: float) -> Any:
         from matplotlib.backends.backend_agg import FigureCanvasAgg
         from matplotlib.figure import Figure
     except ModuleNotFoundError as error:
-        raise MissingMatplotlib("the picture needs the extra `bench`: pip install matplotlib") from error
+        raise MissingMatplotlib("plotting requires the `bench` extra: pip install matplotlib") from error
     figure = Figure(figsize=(11, height), dpi=150, facecolor="white")
     FigureCanvasAgg(figure)
     return figure

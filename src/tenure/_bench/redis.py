@@ -178,7 +178,7 @@ def ask_among_writes(port: int, requests: int) -> float:
     try:
         time.sleep(WRITERS_BEGIN_S)
         if writers.poll() is not None:
-            raise RuntimeError(f"the writers at port {port} exited early")
+            raise RuntimeError(f"the redis-benchmark process writing to port {port} exited early")
         return ask(port, "get", requests, 1, half).p99_ms
     finally:
         writers.kill()

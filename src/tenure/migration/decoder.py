@@ -115,7 +115,7 @@ def paired(kind: Kind, elements: list[bytes]) -> Collection:
     if len(elements) % 2:
         raise ValueError(f"a {kind} has an odd number of elements")
     if kind == "zset" and any(math.isnan(float(score)) for score in elements[1::2]):
-        raise ValueError("a score is not a number")
+        raise ValueError("a sorted set score is not a number")
     return Collection(kind, elements)
 
 

@@ -87,4 +87,4 @@ class LeftOut:
         if self.records:
             names = ", ".join(label(0, key) for key in sorted(self.records)[:LISTED])
             more = f" and {len(self.records) - LISTED} more" if len(self.records) > LISTED else ""
-            progress.note(f"left out: tenure's own records, such as those of limits and schedules: {names}{more}")
+            progress.note(f"left out: tenure's own records, such as rate limit and schedule state: {names}{more}")

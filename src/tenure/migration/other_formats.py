@@ -12,14 +12,14 @@ if TYPE_CHECKING:
 
 HEAD_BYTES = 512
 LOAD_THE_LOG = (
-    "import from the server that writes it, or start a Redis with `--appendonly yes` on a copy of the whole log "
+    "import from the server that writes it, or start Redis with `--appendonly yes` on a copy of the whole log "
     "and import from there"
 )
 UNPACK = "unpack it with `{}`, and import the .rdb file"
 FORMATS = (
     (rb"(#[^\r]*\r\n)*\*\d+\r\n\$", f"an append-only log: {LOAD_THE_LOG}"),
     (rb"file .+ seq \d+ type ", f"the manifest of an append-only log: {LOAD_THE_LOG}"),
-    (rb"PK\x03\x04.{26}snap-", "a ZIP archive like those of `tenure backup`: use `tenure restore`"),
+    (rb"PK\x03\x04.{26}snap-", "a ZIP archive in the `tenure backup` format: use `tenure restore`"),
     (rb"PK(\x03\x04|\x05\x06)", "a ZIP archive: " + UNPACK.format("unzip")),
     (rb".{257}ustar", "a tar archive: " + UNPACK.format("tar -xf")),
     (rb"7z\xbc\xaf", "a 7-Zip archive: " + UNPACK.format("7z x")),
@@ -41,7 +41,7 @@ def why_no_file(path: Path, name: str) -> str:
     if not path.exists():
         return f"{display_name(name)} is neither a file nor an address like redis://127.0.0.1:6379"
     if not path.is_dir():
-        return f"{name} is a pipe or a device, but a dump is read several times: save it to a file first"
+        return f"{name} is a pipe or a device, but the import must read the dump several times: save it to a file first"
     # Look for an append-only log first. If the directory also has a dump, the log is the more recent of the two.
     if any(path.glob("*.aof")) or any(path.glob("*.manifest")) or any(path.glob("*/*.aof.manifest")):
         return f"{name} is a directory with an append-only log: {LOAD_THE_LOG}"

@@ -105,7 +105,7 @@ class Replay:
         try:
             self._apply(commands)
         except Interrupted as error:  # only the stored checkpoint shows which commands were applied
-            raise MigrationError(f"{error}; run the command again when the target is back") from error
+            raise MigrationError(f"{error}; run the command again when the target is reachable") from error
 
     def _apply(self, commands: list[tuple[list[bytes], int]]) -> None:
         reached, count = None, 0

@@ -71,14 +71,14 @@ class Endpoint:
                 self._note_throttling(error, deadline)
             else:
                 if operation in ANSWERS and ANSWERS[operation] not in response:
-                    raise MigrationError(f"{self.url} does not respond like DynamoDB: check the address and its port")
+                    raise MigrationError(f"{self.url} does not respond like DynamoDB: check the host and port")
                 return response
 
     def _note_throttling(self, error: ClientError, give_up: float) -> None:
         if time.monotonic() > give_up:
             raise MigrationError(
-                f"{self.url} has throttled one request for {THROTTLED_S:.0f} s: raise the table's capacity or the "
-                f"account's quota, and run the command again ({error})"
+                f"{self.url} has been throttling the same request for {THROTTLED_S:.0f} s: raise the table's "
+                f"capacity or the account's quota, and run the command again ({error})"
             ) from error
         if not self._has_throttled:
             self._has_throttled = True

@@ -140,31 +140,31 @@ def complaint(operation: Operation) -> str | None:
 def complaint_about_meaning(op: str, value: object, out: object, answered: bool) -> str | None:
     if op == "get":
         if value is not None:
-            return "value of get must be null"
+            return "for get, `value` must be null"
         if answered and out is not None and not is_value(out):
-            return "out of get must be a string, a 64-bit integer or null"
+            return "for get, `out` must be a string, a 64-bit integer or null"
     elif op == "set":
         if not is_value(value):
-            return "value of set must be a string or a 64-bit integer"
+            return "for set, `value` must be a string or a 64-bit integer"
         if answered and out is not None and out != "OK":
-            return 'out of set must be null or "OK"'
+            return 'for set, `out` must be null or "OK"'
     elif op == "incr":
         if value is not None and not is_integer(value):
-            return "value of incr must be a 64-bit integer or null"
+            return "for incr, `value` must be a 64-bit integer or null"
         if answered and not is_integer(out) and out != INCR_ERROR:
-            return f'out of incr must be a 64-bit integer or "{INCR_ERROR}"'
+            return f'for incr, `out` must be a 64-bit integer or "{INCR_ERROR}"'
     elif op == "cas":
         if not isinstance(value, tuple) or len(value) != 2:
-            return "value of cas must be [expected, new]"
+            return "for cas, `value` must be [expected, new]"
         if (value[0] is not None and not is_value(value[0])) or not is_value(value[1]):
-            return "value of cas must be [string, 64-bit integer or null; string or 64-bit integer]"
+            return "for cas, both items of `value` must be strings or 64-bit integers (the first may be null)"
         if answered and type(out) is not bool:
-            return "out of cas must be true or false"
+            return "for cas, `out` must be true or false"
     elif op == "del":
         if value is not None:
-            return "value of del must be null"
+            return "for del, `value` must be null"
         if answered and (type(out) is not int or out not in (0, 1)):
-            return "out of del must be 0 or 1"
+            return "for del, `out` must be 0 or 1"
     else:
         return "op must be set, get, incr, cas or del"
     return None
@@ -177,7 +177,7 @@ def reject_constant(name: str) -> object:
 def without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     fields = dict(pairs)
     if len(fields) != len(pairs):
-        raise ValueError("a field is given twice")
+        raise ValueError("a field appears twice")
     return fields
 
 
@@ -273,7 +273,7 @@ def read_stream(stream: IO[bytes], path: str | None, max_operations: int) -> Ite
             continue
         count += 1
         if count > max_operations:
-            raise HistoryError(f"more than {max_operations} operations", path=path, line=number)
+            raise HistoryError(f"the history has more than {max_operations} operations", path=path, line=number)
         try:
             yield parse_operation(raw.decode())
         except UnicodeDecodeError:

@@ -103,7 +103,7 @@ class Report:
     violation: Violation | None
 
     def __bool__(self) -> bool:
-        raise TypeError("a report has no truth value: compare its verdict")
+        raise TypeError("a Report has no truth value: check its `verdict` attribute instead")
 
 
 class Interner:
@@ -244,7 +244,7 @@ def refuse_large_counters(counted: dict[int, int], large: dict[int, int], record
     for key, total in counted.items():
         if total + largest.get(key, 0) >= compiled.INTEGER_BOUND:
             first = next(offset for offset in range(0, len(records), 8) if records[offset] == key)
-            raise HistoryError("the increments of a key may add up to a value beyond 2^60", line=first // 8 + 1)
+            raise HistoryError("increments could take a key beyond 2^60, the checker's limit", line=first // 8 + 1)
 
 
 def explain(operations: Sequence[Operation], key: str, stuck: int, state: str, prefix: list[int]) -> Violation:

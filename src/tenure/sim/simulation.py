@@ -318,7 +318,7 @@ class Simulation:
         if verdict == 1:
             violations.append(StaleHistory(key, _operation(self._simulator.history()[operation])))
         elif verdict < 0:
-            raise RuntimeError(f"the checker rejected the history: {verdict}, operation {operation}")
+            raise RuntimeError(f"the checker rejected the history at operation {operation} (error code {verdict})")
         return undecided
 
     def _check_machines(self, violations: list[Finding]) -> list[int]:

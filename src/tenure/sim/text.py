@@ -287,7 +287,7 @@ def read_world(options: Mapping[str, str], lines: Iterable[str]) -> Schedule:
     try:
         seed, end_ns = int(given.pop("seed", "1")), instant(given.pop("until"))
     except KeyError:
-        raise BadScenario("world needs until=<milliseconds>") from None
+        raise BadScenario("the world line needs until=<milliseconds>") from None
     judge, workload = given.pop("judge", "all"), given.pop("workload", "")
     known = {field.name: field.type for field in dataclasses.fields(Profile)}
     if unknown := set(given) - set(known):
@@ -301,7 +301,7 @@ def read_world(options: Mapping[str, str], lines: Iterable[str]) -> Schedule:
         at_ns = instant(time)
         decision = read_call(at_ns, rest, number) or read_fate(at_ns, rest) or read_fault(at_ns, rest)
         if decision is None:
-            raise BadScenario(f"cannot read: {text!r}")
+            raise BadScenario(f"cannot parse this line: {text!r}")
         decisions[type(decision)].append(decision)
     return Schedule(
         seed=seed,

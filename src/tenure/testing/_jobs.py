@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Declared", "DrivenScheduler"]
 
-OWN_LOOP = "the job needs this event loop, so waiting for it would hang: await `advance_async` or `run_job_async`"
+OWN_LOOP = "this call would block the event loop that the job needs: await `advance_async` or `run_job_async`"
 
 
 @dataclass

@@ -119,7 +119,7 @@ def test_every_grpc_call_takes_effect(peer, method, writes):
 
 def test_refused_grpc_calls_are_not_counted_as_answers(peer, monkeypatch):
     monkeypatch.setattr(etcd_clients, "GRPC_KEY", b"")
-    with pytest.raises(RuntimeError, match="only 0 of 10 calls of etcd's Put succeeded"):
+    with pytest.raises(RuntimeError, match="only 0 of 10 Put calls to etcd succeeded"):
         peer.grpc("Put", 10, 1)
 
 

@@ -94,7 +94,7 @@ def record(cluster: Cluster) -> Timeline:
             return timeline
         if timeline.stale_reads:
             raise RuntimeError(f"{len(timeline.stale_reads)} reads were stale")
-    raise RuntimeError(f"in {ATTEMPTS} attempts, the leader answered no read after it was cut off")
+    raise RuntimeError(f"the leader did not serve any reads after it was cut off (tried {ATTEMPTS} times)")
 
 
 def attempt(cluster: Cluster) -> tuple[Timeline, bool]:
