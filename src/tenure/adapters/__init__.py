@@ -1,1 +1,1 @@
-"""Servers that implement other systems' protocols on top of tenure's store. Each needs its own extra."""
+"""Servers that implement other systems' protocols on top of a store. Each has its own optional dependencies."""

@@ -69,7 +69,8 @@ def send_backup(
         handler.end_headers()
         with io.BufferedWriter(ResponseBody(handler, allow), CHUNK_BYTES) as body:
             backup.write(body)
-    except (OSError, TenureError) as error:  # too late for an error response; the client finds the archive incomplete
+    except (OSError, TenureError) as error:
+        # It is too late to send an error response, but the client will detect the truncated archive.
         logger.warning("the backup for %s failed: %s", client, error)
 
 

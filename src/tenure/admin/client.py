@@ -37,7 +37,7 @@ def ask_status(
         address: the endpoint, as "host:port".
         timeout: seconds to wait for the connection, and for each part of the response.
         tls: an HTTPS context from `client_tls`, or None for plain HTTP.
-        token: the admin token. If given, reported problems include the names of their keys.
+        token: the admin token. With it, each problem in the status also names the key that it concerns.
 
     Raises:
         ConnectionError: the connection failed.
@@ -71,10 +71,10 @@ def exchange(
     token: str | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> tuple[int, dict[str, Any]]:
-    """Send one request, and return the HTTP status and the decoded JSON object. With `tls`, it uses HTTPS.
+    """Send one request, and return the HTTP status and the decoded JSON object. Uses HTTPS if `tls` is given.
 
     Raises:
-        ConnectionError: the connection failed before a change could be requested.
+        ConnectionError: the connection failed, and the request has not changed anything.
         Timeout: the request timed out without changing anything.
         OutcomeUnknown: the request may have changed something, but no usable reply arrived.
         ProtocolError: the server is not a tenure member.
@@ -146,7 +146,7 @@ class AdminClient:
         self._tls = tls
 
     def get(self, path: str, *, timeout: Duration = 5.0) -> dict[str, Any]:
-        """Send a GET request to the first member that answers, and return the decoded JSON.
+        """Send a GET request, trying each address until a member responds, and return the decoded JSON.
 
         Args:
             path: the route, such as "/status".
@@ -164,12 +164,13 @@ class AdminClient:
     ) -> dict[str, Any]:
         """Request an operation and return the decoded JSON. Follows a redirect to the leader if necessary.
 
-        Temporary refusals are retried until `timeout`. A request that may have taken effect is never retried.
+        If the request is rejected with a retryable error, it is retried until `timeout` expires. A request that may
+        have taken effect is never retried.
 
         Args:
             path: the operation's route.
             request: the fields of the JSON body.
-            timeout: seconds for the operation, including retries.
+            timeout: the time limit in seconds, including retries.
 
         Raises:
             ConnectionError: none of the addresses can be reached.
@@ -202,7 +203,7 @@ class AdminClient:
                 return checked_answer(address, status, answer)
             except NotLeader as error:
                 leader = error.details.get("admin")
-                # Use the suggested target, so that leadership does not go to the member that we contacted first.
+                # The member that redirected us must not become the leader, so pass on the target that it suggested.
                 if request is not None and "target" in error.details:
                     request = {**request, "target": error.details["target"]}
                 if not isinstance(leader, str):

@@ -3,8 +3,8 @@
 Each method validates a request, calls the engine and returns the result as JSON data. Errors propagate. All methods are
 thread-safe. Only a few operations run at a time, so that they never delay status and metrics.
 
-The group does not store admin addresses. `MemberControl` learns them from the settings, and from each request to add
-a member that it handles.
+Admin addresses are not replicated. `MemberControl` learns them from the settings and from the add-member requests that
+it handles.
 """
 
 from __future__ import annotations
@@ -52,8 +52,8 @@ class MemberControl:
             admins: the configured admin addresses, by member id.
             places: admin addresses by peer address. Used for a member that lost its disk and rejoined at the same
                 address under a new id.
-            cluster: returns the invitation for a joining host: see `tenure.cli.join`.
-            peers: the configured peer addresses, by member id. Used to tell which member replaced which.
+            cluster: a function that returns the cluster details that a new host needs to join. See `tenure.cli.join`.
+            peers: the configured peer addresses, by member id. Used to find the original id of a replaced member.
         """
         self._engine = engine
         self._host = cast("NativeEngine", engine) if len(getattr(engine, "groups", ())) > 1 else None
@@ -68,7 +68,7 @@ class MemberControl:
         self._slots = threading.BoundedSemaphore(AT_A_TIME)
 
     def members(self) -> dict[str, Any]:
-        """Return the membership as this member knows it."""
+        """Return this member's view of the cluster membership."""
         return {
             "asked": self._engine.member_id,
             "leader": self._engine.leader,
@@ -80,7 +80,7 @@ class MemberControl:
         return wire.membership_json(membership, self.admins) | ({} if share is None else {"share": list(share)})
 
     def cluster(self) -> dict[str, Any]:
-        """Return the invitation for a joining host, with the membership."""
+        """Return the details that a new host needs to join the cluster, including the current membership."""
         return {**self._cluster(), "membership": self.members()}
 
     def change_members(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
@@ -139,7 +139,7 @@ class MemberControl:
             return move_leaders(Leaders(self._host, timeout), target, spread=spread)
 
     def take_snapshot(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
-        """Take a snapshot of this member's state in every group, and return the covered indexes as JSON data.
+        """Take a snapshot of this member's state in every group, and return the snapshots' log indexes as JSON data.
 
         Raises the same errors as `Members.take_snapshot`, or `Overloaded` if four operations are already running.
 
@@ -170,7 +170,7 @@ class MemberControl:
     def addresses(self) -> dict[str, dict[str, Any]]:
         """Return the `members` field of a report, which maps each id to the member's addresses and voter status.
 
-        A member that replaced another also has `settings_id`, the id that is configured for its address.
+        If a member has rejoined under a new id, its entry also has `settings_id`, its original id in the settings.
         """
         admins, membership = self.admins, self._engine.configuration()
         by_id: dict[str, dict[str, Any]] = {}
@@ -204,7 +204,7 @@ class MemberControl:
 
     @contextlib.contextmanager
     def operation(self) -> Iterator[Members]:
-        """Reserve one of the limited operation slots, and yield the engine."""
+        """Yield the engine for one admin operation. Raises `Overloaded` if four operations are already running."""
         engine = self._engine
         if not isinstance(engine, Members):
             raise wire.HttpRefusal(f"{type(engine).__name__} does not support this operation", http_code="unsupported")
@@ -213,7 +213,7 @@ class MemberControl:
 
 
 def move_leaders(leaders: Leaders, target: int | None, *, spread: bool) -> dict[str, Any]:
-    """Carry out a transfer on a host with several groups."""
+    """Transfer leadership on a host with several groups."""
     if spread:
         leaders.spread()
     elif target is None:

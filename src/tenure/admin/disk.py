@@ -21,7 +21,6 @@ def disk_usage(directory: str) -> dict[str, int]:
 
 
 def size_of(directory: str, pattern: str) -> int:
-    """Return the total size of the files that match `pattern`."""
     total = 0
     for file in Path(directory).glob(pattern):
         with contextlib.suppress(FileNotFoundError):  # the member has just deleted it

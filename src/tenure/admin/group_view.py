@@ -111,7 +111,7 @@ class GroupView:
                     f"Requests from this machine to its admin address {member['admin']} reach another member."
                 )
             else:
-                # Over loopback, the other member includes names that this viewer may not be allowed to see.
+                # The other member may reveal key names to us over loopback, but our viewer may not be authorized.
                 member["report"] = {name: value for name, value in answer.items() if name not in WITH_NAMES}
         reports = [member["report"] for member in members.values() if "report" in member]
         stopped = [
@@ -157,8 +157,8 @@ class GroupView:
 def lapses_of_group(reports: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Merge the members' lease lapses, newest first. `holder` is the member that had the lease, or None if unknown.
 
-    A leader change can be reported twice: the old leader knows why its lease ended, and the new one knows when the
-    group had a lease again.
+    A change of leader can appear in two reports, which are combined: the old leader reports why its lease ended, and
+    the new leader reports when the next lease began.
     """
     reported = [lapse | {"holder": report["member_id"]} for report in reports for lapse in report.get("lapses", ())]
     lapses = [lapse for lapse in reported if lapse["cause"] not in SUCCESSIONS]

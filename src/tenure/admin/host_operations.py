@@ -28,7 +28,7 @@ AT_A_TIME = 16  # groups handled concurrently; each mostly waits for the network
 
 
 class Leaders:
-    """Moves the leaders of a host's groups within one timeout. Raises the same errors as `transfer_leadership`."""
+    """Transfers leadership of a host's groups under one deadline. See `transfer_leadership` for errors."""
 
     def __init__(self, engine: NativeEngine, timeout_s: float) -> None:
         self._engine = engine
@@ -63,7 +63,7 @@ class Leaders:
         self._move(dict.fromkeys(self._own_groups()))
 
     def spread(self) -> None:
-        """Balance leadership across the reachable voters to within one group, moving as few leaders as possible."""
+        """Spread leadership evenly across the reachable voters, with as few transfers as possible."""
         voters = self._reached_voters()
         leaders, targets = self.current(), {}
         counts = Counter(leaders)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 __all__ = ["groups_json", "history_of", "leaderless_notices", "read_counts_of"]
 
-OF_THE_HOST = {"passes", "late_passes", "missed_ticks"}  # every group reports the same number
+OF_THE_HOST = {"passes", "late_passes", "missed_ticks"}  # host-wide counters, which must not be summed over groups
 SUMMED = {*COUNTERS, "lapses_deadline", "lapses_withdrawn", "grants_given", "snapshots", "forwarded"} - OF_THE_HOST
 MAX_LAPSES = 16
 NAMED_GROUPS = 8

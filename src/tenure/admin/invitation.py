@@ -1,4 +1,4 @@
-"""Builds the invitation, which holds everything that a new host needs to join, except the current membership."""
+"""Builds the invitation: the cluster details that a new host needs to join. Callers add the current membership."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ __all__ = ["NOT_SHARED", "SHARE_MARK", "invitation_of"]
 NOT_SHARED = frozenset({"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", "secret", *CREDENTIAL_FILES})
 # Older releases reject these settings, so an invitation omits them if they have these default values.
 NEWER_DEFAULTS = (("eviction_policy", "noeviction"), ("evictable_databases", ()), ("apply_limit_s", 10.0))
-# Marks a group that holds only part of a store. An earlier release would mistake that group for a whole store, but it
-# refuses an invitation with this unknown setting.
+# A dummy setting, added when the cluster is one group of a larger store. Older releases would mistake the group for a
+# whole store. They reject unknown settings, so this stops them from joining.
 SHARE_MARK = "group"
 
 

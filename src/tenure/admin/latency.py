@@ -46,12 +46,12 @@ class Ring:
 
 
 def at_rank(ordered: list[int], share: float) -> int:
-    """Return the percentile: the smallest value that at least `share` of the values do not exceed."""
+    """Return a percentile of a sorted list by the nearest-rank method. `share` is a fraction, such as 0.99."""
     return ordered[max(0, math.ceil(share * len(ordered)) - 1)]
 
 
 class Latencies:
-    """Keeps the latest 4096 durations of each kind of call. Add one with `latencies[kind].record(duration_ns)`."""
+    """Tracks the last 4096 latencies for each kind of call. Record one with `latencies[kind].record(duration_ns)`."""
 
     def __init__(self, *kinds: str) -> None:
         """Create an empty buffer for each kind of call.
@@ -65,7 +65,11 @@ class Latencies:
         return self._rings[kind]
 
     def summary(self) -> dict[str, dict[str, int]]:
-        """Return `count` for each kind, with `p50_ns` and `p99_ns` of its latest durations if there are any."""
+        """Return statistics for each kind of call.
+
+        `count` is the total number of recorded calls. Unless it is 0, `p50_ns` and `p99_ns` give the median and the
+        99th percentile of the recent latencies.
+        """
         return {kind: ring.summary() for kind, ring in self._rings.items()}
 
 
@@ -79,7 +83,7 @@ class LeaseReadProbe:
         self._sum_ns = 0
 
     def sample(self) -> dict[str, Any]:
-        """Time a few more reads if this member has the lease. Returns the histogram of all reads so far."""
+        """Measure a few more reads if this member holds the lease. Returns the histogram of all reads so far."""
         read, clock, timer_ns = self._try_lease_read, time.perf_counter_ns, timer_cost_ns()
         with self._lock:
             for _ in range(PROBES):
@@ -96,7 +100,7 @@ class LeaseReadProbe:
 def timer_cost_ns() -> int:
     """Measure the timer's current overhead, to be subtracted from a measurement.
 
-    Do not cache the result: on a busy machine, the timer can cost more than a whole lease read does on an idle one.
+    Do not cache the result. The overhead varies with machine load, sometimes by more than a whole lease read takes.
     """
     read = time.perf_counter_ns
     costs = []

@@ -1,4 +1,4 @@
-"""Converts a member's report to metrics. The service's metrics are in `tenure._observation.metrics`.
+"""Converts a member's report to metrics. See `tenure._observation.metrics` for application-level metrics.
 
 Metric names are part of the interface: new ones may be added, but existing ones never change.
 """

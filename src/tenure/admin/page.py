@@ -1,8 +1,8 @@
-"""Serves the admin page's files and requests, and controls access to stored data.
+"""Serves the admin page's static files and API, and controls access to stored data.
 
-The group's state is public, like /status. Stored data requires the admin token. If the endpoint has no token, stored
-data is read-only and is shown only to local clients, never to another web site in a local browser. See
-docs/internals/design/0015-admin-page.md.
+Anyone can see the group's status, as with /status, but access to stored data requires the admin token. If no token is
+configured, stored data is read-only and only local clients can see it. Cross-site requests for it are always rejected,
+even from a local browser. See docs/internals/design/0015-admin-page.md.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 __all__: list[str] = []
 
 MEDIA_TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
-# Trusted types make the browser refuse any assignment of a string as markup.
+# With Trusted Types, the browser rejects plain strings assigned to `innerHTML` and similar properties.
 HEADERS = {
     "Content-Security-Policy": (
         "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "
@@ -95,9 +95,10 @@ class Page:
         self.check_is_local(headers, shows_data=True)
 
     def check_is_local(self, headers: Message, *, shows_data: bool) -> None:
-        """If the endpoint has no token, refuse a request to a guarded route unless it comes from this machine.
+        """Reject requests from other machines if the endpoint has no token.
 
-        An `insecure` endpoint that does not listen on loopback lets every client change the group, but shows no data.
+        An `insecure` endpoint on a non-loopback address is the exception: it accepts admin operations from any client,
+        but rejects every request that would reveal stored data (`shows_data`).
         """
         if self._has_token or (is_local_request(headers, self._name) if self._on_loopback else not shows_data):
             return
@@ -130,8 +131,8 @@ class Page:
 def is_local_request(headers: Message, own_name: str | None) -> bool:
     """Whether the request went directly to loopback and came from our own page or a non-browser client.
 
-    Besides loopback addresses and localhost, only `own_name` is accepted, because the operator has chosen it. Any other
-    name may belong to an attacker that has pointed it at 127.0.0.1 (DNS rebinding).
+    The Host header must be a loopback address, localhost, or `own_name`, which the operator configured. Any other name
+    may belong to an attacker who has pointed it at 127.0.0.1 (DNS rebinding).
     """
     host = headers.get("Host", "")
     try:

@@ -84,11 +84,11 @@ class MemberReport:
 
     @cached_property
     def stores(self) -> Groups:
-        """The backends of each group's key-value store. Raises `HttpRefusal` if the member runs a custom machine."""
+        """The key-value backends, one per group. Raises `HttpRefusal` if the member runs a custom state machine."""
         return groups_of_member(self.coordinator)
 
     def status(self) -> dict[str, Any]:
-        """Return the full report, or what is still available if the member is closed."""
+        """Return the member's status as JSON data. A closed member reports only basic fields, such as its id."""
         engine = self.coordinator.engine
         report: dict[str, Any] = {
             "version": __version__,
@@ -138,7 +138,7 @@ class MemberReport:
         if (use := fullest(group.state_machine for group in engine.groups)) is not None:
             fields["store"] = {name: getattr(use, name) for name in STORE}
             fields["evicted_keys"] = evicted_keys(group.state_machine for group in engine.groups)
-        with contextlib.suppress(OSError):  # the report is needed most when the disk has failed
+        with contextlib.suppress(OSError):  # a disk failure must not break the report
             fields["disk"] = disk_usage(engine.directory)
         with contextlib.suppress(TenureError):  # the member was closed, or has no key-value store
             history = history_of(engine.groups)
@@ -162,10 +162,10 @@ class MemberReport:
             return {}
 
     def healthy(self) -> bool:
-        """Return whether this member is healthy in every group and its cluster has not been replaced by a recovery.
+        """Return whether this member is healthy in every group. False if `tenure recover` has replaced its cluster.
 
-        If the member knows its leader but is still catching up, this waits briefly, so that a check right after startup
-        passes.
+        If the member knows its leader but is still catching up, the call waits briefly for it, so that a health check
+        right after startup can pass.
         """
         engines, until = self._groups or [self.coordinator.engine], monotonic_s() + FIRST_READ_S
         while any(map(awaits_first_read, engines)) and monotonic_s() < until:

@@ -167,7 +167,7 @@ def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
 
 
 def settings_ids(reports: Iterable[dict[str, Any]]) -> dict[int, int]:
-    """Map the id of each member that has replaced another to the id that it still has in the settings."""
+    """Map the current id of each replacement member to its original id in the settings."""
     members = (item for report in reports for item in report.get("members", {}).items())
     return dict(sorted((int(id), member["settings_id"]) for id, member in members if "settings_id" in member))
 

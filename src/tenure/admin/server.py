@@ -1,14 +1,14 @@
 """The admin HTTP server: GET /status, /metrics and /health, and member operations under /v1/.
 
-The server runs in Python threads of the member's process. It uses only a report and a `MemberControl`, so it can be
-slow without affecting the group. It serves a bounded number of requests at a time, each within a bounded time; others
-wait in the listen queue. A connection that has not sent a request yet is closed when a later one needs its slot, so
-idle connections never delay a request.
+The server runs on Python threads in the member's process. It reaches the member only through a report object and a
+`MemberControl`, so a slow request does not affect the group. Each request has a time limit, and only a few are served
+at once; the rest wait in the listen queue. When all slots are taken, a connection that has not sent a request yet is
+closed to make room, so idle connections never delay a request.
 
-A web page that the operator has open must not be able to change anything. Browsers mark a page's requests with Origin
-or Sec-Fetch-Site, so /v1/ refuses requests with either. It also refuses a body that is not declared as JSON, since a
-page cannot declare that without a CORS preflight. If a token is set, /v1/ requires it in every request. Without one,
-/v1/ and the admin page share a rule that keeps out proxies and foreign host names: see `page.py`.
+The /v1/ routes are protected against cross-site request forgery. They reject requests whose Origin or Sec-Fetch-Site
+header shows that they come from a web page. They also require a JSON content type for request bodies, which another
+site cannot send without a CORS preflight. If a token is configured, every /v1/ request must include it. Otherwise,
+`Page.check_is_local` rejects proxied requests and unknown host names, as it does for the admin page.
 """
 
 from __future__ import annotations
@@ -95,15 +95,15 @@ class AdminServer:
             host: the IP address to listen on, or "localhost".
             port: the port to listen on, or 0 to pick a free port.
             control: runs the operations under /v1/. If None, those routes are disabled.
-            token: the bearer token required for /v1/ and for keys and locks on the page, if any.
+            token: if given, clients must send this bearer token to use /v1/ or to see keys and locks on the admin page.
             certificate: the certificate for HTTPS, or None for plain HTTP.
             insecure: allow a non-loopback address even without a certificate or token.
-            name: the host name that `host` was looked up from. Requests may use it in place of "localhost".
+            name: the host name that resolved to `host`. It is accepted in the Host header, like "localhost".
 
         Raises:
             InvalidArgument: the token is too short, or a non-loopback address lacks a certificate or token and
                 `insecure` is not set.
-            AddressUnavailable: the address cannot be listened on.
+            AddressUnavailable: the server cannot listen on the address.
         """
         host = LOCALHOST if host == "localhost" else host
         lacking = [] if certificate is not None else ["a certificate_file with its key_file"]
@@ -119,7 +119,7 @@ class AdminServer:
                 f"cannot listen on {address}: {error}", address=address, errno=error.errno
             ) from error
         self._process = this_process()
-        # Otherwise a forked child would keep the port open, and the next server could not listen on it.
+        # A forked child must close the socket, or it would keep the port in use after this server stops.
         self._process.close_in_children(self._server.socket)
         self.host = host
         self.port: int = self._server.server_address[1]
@@ -129,7 +129,7 @@ class AdminServer:
         self._thread.start()
 
     def close(self) -> None:
-        """Stop listening. Requests in progress finish within their time limit."""
+        """Stop accepting connections. Requests in progress continue until they finish or time out."""
         if not self._process.here[0]:
             return
         self._server.closing = True
@@ -198,11 +198,11 @@ class BoundedServer(ThreadingHTTPServer):
             raise
 
     def verify_request(self, request: Any, client_address: Any) -> bool:
-        """Refuse a connection if few file descriptors are left, because the member's files need them."""
+        """Reject the connection if file descriptors are running low, to reserve them for the member's data files."""
         return not must_refuse(request.fileno(), vital=True)
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        """Wait for a free slot, unless the server is stopping. Every request frees its slot within its time limit."""
+        """Wait for a free slot, then start the request's thread. Drops the request if the server closes first."""
         while not self._slots.acquire(timeout=0 if self._silent else POLL_S):
             self.free_slot()
             if self.closing:
@@ -251,7 +251,7 @@ class BoundedServer(ThreadingHTTPServer):
             hang_up(oldest)
 
     def allow(self, request: Any, seconds: float) -> None:
-        """Close this request's connection after `seconds`. Called by the thread that serves it."""
+        """Reset the request's time limit to `seconds` from now. Must be called by the thread that serves it."""
         old = self._watchdogs.get(request)
         watchdog = threading.Timer(seconds, hang_up, (request,))
         watchdog.daemon = True
@@ -408,7 +408,7 @@ class AdminHandler(BaseHTTPRequestHandler):
             send_backup(self, engine, request, lambda seconds: self.server.allow(self.connection, seconds))
 
     def _body(self) -> bytes:
-        """Read the body. Do this before sending an error, which a client that is still sending would miss."""
+        """Read the request body. Call this before sending an error, or a client that is still sending may miss it."""
         length = self.headers.get("Content-Length", "")
         if self.headers.get("Transfer-Encoding") is not None or not (length.isascii() and length.isdigit()):
             raise wire.HttpRefusal("Content-Length is needed", http_code="length_required")
@@ -475,6 +475,6 @@ class AdminHandler(BaseHTTPRequestHandler):
         if self.command != "HEAD":
             self.wfile.write(body)
 
-    def log_message(self, format: str, *args: Any) -> None:  # noqa: A002 - the parent's name
+    def log_message(self, format: str, *args: Any) -> None:  # noqa: A002 - matches the base class
         """Log requests at debug level."""
         logger.debug(format, *args)

@@ -1,4 +1,4 @@
-"""The admin page's data and the metrics for a store that has no member in this process."""
+"""Provides the admin page's data and the metrics when the store has no member in this process."""
 
 from __future__ import annotations
 

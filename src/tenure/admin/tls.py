@@ -48,7 +48,10 @@ class ServerCertificate:
         return context
 
     def context(self) -> ssl.SSLContext:
-        """Return the TLS context for the next connection. If changed files are invalid, the previous one is kept."""
+        """Return the TLS context for a new connection, reloading the files if they have changed.
+
+        If the new files are invalid, the previous certificate stays in use.
+        """
         with self._lock:
             stamps = self._file_stamps()
             if stamps != self._stamps:
@@ -92,7 +95,7 @@ def client_tls(authority: str | os.PathLike[str]) -> ssl.SSLContext:
 
 
 def load(path: str, read: Callable[[], None]) -> None:
-    """Run `read`, and name the file in any error."""
+    """Call `read`, converting TLS and I/O errors to a `CredentialsError` that includes `path`."""
     try:
         read()
     except ssl.SSLError as error:

@@ -1,12 +1,13 @@
 """The admin endpoint's wire format: request validation, responses and error codes.
 
-Everything here is a pure function. A request is a JSON object without unknown fields. An invalid request raises an
-error that names the wrong field. An error is sent as
+All functions are pure. A request must be a JSON object with no unknown fields. Validation errors name the offending
+field. An error response looks like this:
 
     {"error": {"code": "change_in_progress", "message": "...", "retryable": true, "details": {...}}}
 
-The codes are those of `tenure.errors`, which never change, and the client raises the same class. Some codes exist only
-in HTTP, such as `not_found`, `method_not_allowed`, `forbidden`, `unsupported_media_type` and `unsupported`.
+The codes are the stable codes from `tenure.errors`, so the client can raise the same exception class as the server. A
+few are specific to HTTP, such as `not_found`, `method_not_allowed`, `forbidden`, `unsupported_media_type` and
+`unsupported`.
 """
 
 from __future__ import annotations
@@ -217,7 +218,6 @@ def changes_of(request: Mapping[str, Any]) -> tuple[list[MemberChange], dict[int
 
 
 def is_object(value: object) -> bool:
-    """Whether `value` is a JSON object."""
     return isinstance(value, dict)
 
 

@@ -6,7 +6,7 @@ from tenure._installation import NO_CORE, has_compiled_core
 
 __all__ = ["main"]
 
-EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE; 1 to 3 are results of `check-history`
+EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE, because `check-history` uses 1 to 3 for its results
 CLIENT_COMMANDS = "With --redis, the commands for keys, locks and schedules work here, too."
 
 

@@ -31,7 +31,7 @@ __all__ = [
     "trust",
 ]
 
-UNFOLDED = 10_000  # a console width at which no line wraps
+UNFOLDED = 10_000  # a console width large enough to prevent wrapping
 EXIT_REFUSED = 1
 EXIT_UNKNOWN = 3
 TOKEN_VARIABLE = "TENURE_ADMIN_TOKEN"

@@ -174,7 +174,7 @@ def restore(
             raise click.UsageError("a store in PostgreSQL has no members: omit --cluster, --id and --members")
         restore_to_database(file, directory, as_json=as_json)
         return
-    # Restoring three directories with only --id would create three clusters that each accept writes.
+    # Without --members, each restored directory would become a separate cluster that accepts writes.
     if (members is None) != (member_id is None):
         raise click.UsageError("--id and --members must be used together, as in --id 2 --members 1,2,3")
     own = member_id or 1

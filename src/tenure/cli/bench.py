@@ -250,7 +250,7 @@ def table_of(findings: Iterable[Finding], *, goals: bool) -> Table:
 
 
 def goal_text(finding: Finding) -> str:
-    """Return a label that says whether the result met its goal, only its floor, or neither."""
+    """Return a label that says whether the result met its goal, only the acceptable limit ("floor"), or neither."""
     if finding.met is None:
         return ""
     if finding.met:

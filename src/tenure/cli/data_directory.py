@@ -112,7 +112,7 @@ def recorded(directory: Path) -> tuple[MemberArguments, int]:
             path=str(directory),
         )
     cluster, member_id = uuid.UUID(bytes=identity[0]), identity[1]
-    # A restored directory has no addresses until its first start. A sole member can listen anywhere.
+    # A restored directory has no addresses until it is first started. A single-member cluster does not need any.
     needs_none = not roster.addresses and (*roster.base_voters, *roster.base_learners) == (member_id,)
     members = None if needs_none else roster.addresses
     return MemberArguments(cluster=cluster, member_id=member_id, members=members), roster.groups
@@ -124,7 +124,7 @@ def open_stored(
     start: Callable[[MemberArguments], T],
     start_privately: Callable[[MemberArguments], T],
 ) -> T:
-    """Start the member. A sole member falls back to loopback if it cannot use its stored address."""
+    """Start the member. A single-member cluster falls back to loopback if its stored address is unusable."""
     try:
         return start(stored)
     except (AddressUnavailable, InvalidArgument) as error:
@@ -138,5 +138,5 @@ def open_stored(
                 f"({error}). Start the service, or run this command on a machine where another member is running",
                 path=str(directory),
             ) from error
-    # A sole member needs no peers, so it needs neither its address nor its secret.
+    # The member has no peers, so it can run without its stored address and without the cluster's secret.
     return start_privately(dataclasses.replace(stored, listen="127.0.0.1:0"))

@@ -21,12 +21,12 @@ class Directory(click.Path):
     def __init__(
         self, in_use: Callable[[Path], bool] | None = None, *, file_okay: bool = False, **options: Any
     ) -> None:
-        """Create the type. `in_use` is passed to `directory_named`, and by default checks for a member's data."""
+        """Create the parameter type. See `directory_named` for `in_use`, which defaults to `holds_member`."""
         super().__init__(file_okay=file_okay, **options)
         self._in_use = in_use
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """Expand `~`, and refuse a URL."""
+        """Expand `~` and reject URLs."""
         from tenure.engine._directory.names import directory_named, holds_member
 
         try:

@@ -1,4 +1,4 @@
-"""`Exerciser`: a small mixed load inside a member's process that times and checks every call.
+"""Generates a small mixed load inside a member's process, measuring each call's latency and checking its result.
 
 The load only runs while the member is the leader. Most calls are lease reads; the rest are quorum reads and counter
 increments. A read that misses an acknowledged increment is counted in `stale`, and indicates a bug in tenure.
@@ -125,7 +125,7 @@ class Exerciser:
             self._leadership[what] = now_ns()
 
     def _check_counter(self) -> None:
-        """After a fence, check that the counter shows everything that was acknowledged before the fence."""
+        """Count a stale read if the counter is missing an acknowledged increment. Call this after a read fence."""
         value = int(self._machine.get(COUNTER, True) or 0)
         if value < self._at_least:
             self._counts["stale"] += 1

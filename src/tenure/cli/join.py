@@ -4,12 +4,14 @@ A running member sends an *invitation*: the cluster's name and id, its initial c
 and the shared settings. The new host opens an engine with it and goes through these steps, each of which is safe to
 repeat after a crash:
 
-    the directory exists -> added as a learner -> caught up -> promoted, unless it is to stay a learner
+    create the directory -> join as a learner -> catch up -> become a voter (skipped with --learner)
 
-The directory is created first, so that the host has a durable identity before it is added. An empty directory with the
-id and address of an existing member means that the member lost its disk, and the leader adds the host as a new member.
-This is refused for a member that founded the cluster alone, because it would found a second cluster. Any other reuse of
-an id is refused too, because its former owner may have voted or made a lease promise.
+The directory is created first, so that the host has a durable identity before it is added.
+
+If a host has an empty directory but the id and address of an existing member, that member has lost its disk, and the
+leader adds the host as a new member. This is not allowed if that member was the cluster's only initial voter: it would
+elect itself and form a second cluster. Any other reuse of an id is rejected too, because the id's former owner may have
+voted or made a lease promise.
 
 The invitation is saved in the file `joined`, so a restart does not depend on other members.
 """
@@ -114,7 +116,7 @@ def invite(answer: Mapping[str, Any]) -> Invitation:
         config = {name: value for name, value in dict(answer["config"]).items() if name not in NOT_SHARED}
         config.pop(SHARE_MARK, None)
         name = str(answer["cluster"])
-        # a recovered cluster's id is not derived from its name
+        # The id of a recovered cluster is not derived from its name, so identify such a cluster by its id.
         cluster = name if cluster_uuid(name) == roster.cluster_id else str(roster.cluster_id)
         return Invitation(cluster, roster, members, frozenset(int(member["id"]) for member in current_members), config)
     except (KeyError, TypeError, ValueError, AttributeError) as error:
@@ -258,9 +260,9 @@ def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> Non
     """
     known = invitation.roster.entry(id)
     if id in invitation.belonging and id in invitation.members and invitation.members[id].peer == own.peer:
-        if invitation.roster.base_voters == (id,):  # it would elect itself before it hears from the others
+        if invitation.roster.base_voters == (id,):  # the only initial voter would immediately elect itself
             remedy = f"Run `tenure members remove {id}`, and join under an id that was never used"
-            if invitation.roster.share is None:  # in a multi-group store, a recovered group always needs --join
+            if invitation.roster.share is None:  # with several groups, omitting --join does not work after a recovery
                 remedy += ". Alternatively, list all members in its settings and start it without --join"
             raise AlreadyMember(
                 f"member {id} founded the cluster alone, "
@@ -296,9 +298,10 @@ class Joiner:
     def __init__(
         self, engine: Engine, client: AdminClient, own: MemberAddresses, *, learner: bool, limit_s: float
     ) -> None:
-        """Prepare to join with the addresses `own` within `limit_s`. If `learner` is true, skip the promotion.
+        """Prepare to join the cluster. `own` holds this member's addresses. If `learner` is true, skip the promotion.
 
-        The time limit does not apply to an existing member, which waits for its group as after any restart.
+        A new member must finish joining within `limit_s` seconds. An existing member waits indefinitely for its group,
+        as it does after any restart.
         """
         self._engine = engine
         self._client = client
@@ -331,13 +334,13 @@ class Joiner:
         except (TenureError, OSError) as error:
             self.error = error
         except Exception as error:
-            logger.exception("joining failed")  # perhaps a malformed response; this host has not joined
+            logger.exception("joining failed")  # for example, because of a malformed response
             self.error = error
         finally:
             self.done.set()
 
     def _step(self, name: str, attempt: Callable[[], bool]) -> None:
-        """Repeat `attempt` until it succeeds or can no longer succeed."""
+        """Call `attempt` until it returns True. Raises on a permanent error, on timeout, or if `stop` is called."""
         last_error: Exception | None = None
         while True:
             if self._stopping.is_set():
@@ -372,7 +375,7 @@ class Joiner:
     def _is_listed(self) -> bool:
         """Return whether the cluster lists this member. Raises if it was removed or another host has its id.
 
-        Returns False if a follower answers and does not list the member.
+        Returns False if a follower responds and does not list the member, since its list may be out of date.
         """
         answer = self._client.get("/v1/members", timeout=ASK_S)
         id = self._engine.member_id

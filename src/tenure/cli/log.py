@@ -3,10 +3,10 @@
 Both commands are read-only, and the member must be stopped. Scripts rely on these exit codes:
 
     0   intact
-    1   intact except for a torn tail: an incomplete last write, which the next start cuts off
+    1   intact except for a torn tail (an incomplete last write), which is truncated at the next startup
     2   bad arguments
     3   damaged
-    4   not decided: not a member's directory, in use, of a newer format, or unreadable
+    4   could not be checked: the directory is not a member's, is in use, has a newer format, or is unreadable
     70  an internal error
 """
 

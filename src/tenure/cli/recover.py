@@ -59,7 +59,7 @@ The new cluster is still {share}. FILE is the settings file that lists all group
 Remove the lost members from it, but leave its `cluster` unchanged.
 This member, and those that join it, need FILE and this --cluster at every start.
 If a lost member's machine returns, wipe its directory before anything starts there."""
-# `tenure serve` runs only one group per process.
+# Suggested for a directory with several groups, because `tenure serve` runs only one group per process.
 EMBED = (
     "NativeEngine(KeyValueMachine(), directory={directory!r}, cluster_id='{cluster}', member_id={id}, "
     "members={{{id}: {address!r}}}, groups={groups})"
@@ -152,9 +152,9 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
             groups=recovered.groups, share=recovered.share, **facts
         )
         click.echo(DONE.format(kept=recovered.kept, start=start, **facts))
-        if recovered.groups == 1 and not recovered.share:  # these calls only support single-group stores
+        if recovered.groups == 1 and not recovered.share:  # the suggested code only works for a single group
             arguments = f"{str(directory)!r}, cluster='{recovered.cluster_id}', member_id={recovered.member_id}"
-            # Without `members`, a program picks a free loopback port. The recorded port may be in use by now.
+            # Omit `members` for a recorded loopback address. Its port may be taken by now, so let the program pick one.
             if address is not None or not own_address.startswith("127.0.0.1:"):
                 arguments += f", members={{{recovered.member_id}: {own_address!r}}}"
             click.echo((REPLICATED if is_python else OPEN).format(arguments=arguments))
@@ -186,6 +186,5 @@ def confirm(directory: str, survivor: Survivor) -> None:
 
 
 def leave(message: str, code: int) -> NoReturn:
-    """Print a message to standard error and exit."""
     click.echo(message, err=True)
     sys.exit(code)

@@ -1,4 +1,4 @@
-"""Support in `tenure serve` for a member whose cluster is one group of a larger store."""
+"""The parts of `tenure serve` that are only needed when the member belongs to one group of a multi-group store."""
 
 from __future__ import annotations
 

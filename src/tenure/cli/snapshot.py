@@ -2,7 +2,8 @@
 
 The members in a settings file are contacted first. They report the current membership, which may differ from the file.
 
-Exit codes with a file: 0 every member has a snapshot, 1 a member was missed, 2 invalid arguments.
+Exit codes with a settings file: 0 every member has a snapshot; 1 a member failed or was unreachable; 2 invalid
+arguments.
 """
 
 from __future__ import annotations
@@ -67,7 +68,7 @@ def targets_in(reports: Reports) -> Iterator[dict[str, Any]]:
 
     clusters = by_cluster(reports)
     members = {group: newest_members(cluster.values()) for group, cluster in clusters.items()}
-    # If the reports list members, an unresponsive address that none of them lists belongs to a removed member.
+    # Once the membership is known, an unresponsive address that is not part of it must belong to a removed member.
     answering = [
         group for group, cluster in clusters.items() if any("error" not in reply for reply in cluster.values())
     ]

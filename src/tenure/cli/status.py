@@ -1,14 +1,14 @@
 """`tenure status ADDRESS...`: shows the state of running members.
 
-One address is enough, because each member reports the admin addresses that it knows. After the table come a legend (on
-standard error, so that scripts do not see it) and any notices with their remedies.
+One address is enough, because each member reports the admin addresses that it knows. The table is followed by a legend
+(on standard error, so that scripts do not see it) and by any notices, with suggested fixes.
 
-`--wait` polls until the cluster is ready: every member answers, there is a leader, and all have applied what was
-committed at that point. A member with no known admin address is listed as the others see it. If it is a voter, the
-leader must be connected to it.
+`--wait` polls until the cluster is ready. First, every member must respond and there must be a leader. Then every
+member must apply the entries that were committed by that time. A member with no known admin address cannot be queried,
+so its row is based on the other members' reports. If it is a voter, the leader must be connected to it.
 
-In a store with several groups, all of this holds for each group, and a second table has a row for each. The members
-must also agree on the number of groups, and only one cluster may answer for each.
+In a store with several groups, these checks apply to each group, and a second table lists the groups. The members must
+also agree on the number of groups, and no two clusters may claim to be the same group.
 
 Exit codes: 0 if every member is running and there is a leader (with `--wait`, if the cluster is ready), otherwise 1.
 """
@@ -230,7 +230,7 @@ def wait_until_ready(endpoints: Endpoints, timeout: float, deadline: float) -> t
 
 
 def reports_of(endpoints: Endpoints, timeout: float) -> dict[str, dict[str, Any]]:
-    """Fetch all reports, dropping unresponsive addresses from a settings file that no longer belong to a member."""
+    """Fetch all reports. Addresses from a settings file are dropped if they are unresponsive and no longer in use."""
     reports = ask_all(endpoints.addresses, timeout, endpoints.tls, endpoints.token)
     if endpoints.are_from_settings and any("members" in report for report in reports.values()):
         return {address: report for address, report in reports.items() if "member_id" in report}
@@ -253,7 +253,7 @@ def ask_all(
                 for id, other in report.get("members", {}).items()
                 if other.get("admin")
             }
-            # Only a group's members know its membership. Use the settings only until one of them answers.
+            # The settings file may be out of date, so rely on it only for groups in which no member has responded.
             answering = {group_of(report) for report in reports.values() if "members" in report}
             discovered |= {
                 address: member for address, member in listed_admins(reports).items() if member[0] not in answering
@@ -353,7 +353,7 @@ def legend(*, wide: bool) -> str:
 
 
 def reads_of(report: Mapping[str, Any]) -> str:
-    """Return how a member currently serves linearizable reads. Writes wait for members that hold a grant."""
+    """Return how a member currently serves linearizable reads: "lease", "grant" or "quorum"."""
     if report.get("lease_remaining_ns"):
         return "lease"
     return "grant" if report.get("grant_remaining_ns") else "quorum"
@@ -398,7 +398,7 @@ STYLES = {
 
 
 def milliseconds(duration_ns: int) -> str:
-    """Format the time left on a lease; "-" for none."""
+    """Format the time left on a lease, or return "-" if there is none."""
     return f"{duration_ns / 1e6:.0f} ms" if duration_ns > 0 else "-"
 
 

@@ -1,7 +1,7 @@
-"""Support in `tenure status` for a store whose groups run in separate processes.
+"""The parts of `tenure status` that handle a store whose groups run in separate processes.
 
-Each member's report has a `layout` with its own group, plus every group's slots, observed leader and configured admin
-addresses. Each group is a separate cluster, so member ids are only meaningful within a group.
+Each member's report has a `layout` field, which identifies the member's own group and lists every group's slots, leader
+and configured admin addresses. Each group is a separate cluster, so member ids are only meaningful within a group.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ __all__ = [
 ]
 
 Reports: TypeAlias = "dict[str, dict[str, Any]]"  # by admin address
-Group: TypeAlias = "tuple[str, int] | None"  # the store and group number, or None for an unsplit store
+Group: TypeAlias = "tuple[str, int] | None"  # (store name, group number), or None if the store is a single cluster
 
 
 def group_of(report: Mapping[str, Any]) -> Group:
@@ -36,7 +36,7 @@ def group_of(report: Mapping[str, Any]) -> Group:
 
 
 def by_cluster(reports: Reports) -> dict[Group, Reports]:
-    """Split reports by their groups."""
+    """Partition the reports by group."""
     clusters: dict[Group, Reports] = {}
     for address, report in reports.items():
         clusters.setdefault(group_of(report), {})[address] = report
@@ -44,7 +44,7 @@ def by_cluster(reports: Reports) -> dict[Group, Reports]:
 
 
 def described_groups(reports: Reports) -> Iterator[tuple[tuple[str, int], dict[str, Any]]]:
-    """Yield every group as each member describes it."""
+    """Yield ((store name, group number), description) for every group listed in every report."""
     for report in reports.values():
         for number, group in enumerate(report.get("layout", {}).get("groups", ())):
             yield (report["layout"]["store"], number), group
@@ -60,7 +60,7 @@ def listed_admins(reports: Reports) -> dict[str, tuple[Group, int]]:
 
 
 def unasked_leaders(reports: Reports) -> dict[Group, int | None]:
-    """Return, for each group without any report, the leader that the other groups see."""
+    """Return the leader of each group that was not queried, as reported by members of the other groups."""
     asked = by_cluster(reports)
     leaders: dict[Group, int | None] = {}
     for group, details in described_groups(reports):

@@ -3,9 +3,11 @@
     server = serve(store, "127.0.0.1:8000")
     boto3.resource("dynamodb", endpoint_url=server.url)
 
-A request passes through `http` or `asgi` (parsing), `front` (signature) and `service` (dispatch). The operation first
-validates everything that does not need the store (`shapes`, `clauses`, `expressions`). Then it does its work in one
-transaction (`items`, `queries`, `transactions`, `tables`). This package needs the extra `dynamodb`.
+A request is parsed by the `http` or `asgi` module, authenticated by `front`, and dispatched by `service`. Each
+operation first validates what it can without reading the store (see `shapes`, `clauses` and `expressions`), and then
+runs in one transaction (see `items`, `queries`, `transactions` and `tables`).
+
+This package requires the `dynamodb` extra.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ __all__ = ["Application", "Server", "serve"]
 
 
 def __getattr__(name: str) -> Any:
-    """Import the names that need the extra lazily, on first use."""
+    """Import the public names on first use, because they require optional dependencies."""
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     try:

@@ -1,6 +1,6 @@
 """Reads access keys from a file in the format of `~/.aws/credentials`.
 
-Each profile has a key id and a secret. Several profiles allow rotating keys, or one key per application.
+Each profile holds a key id and a secret. Use several profiles to rotate keys, or to give each application its own key.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ class KeyFile:
         return status.st_mtime_ns, status.st_ino, status.st_size
 
     def renewed(self) -> bool:
-        """Reload the file if it changed. Returns whether there are new keys; bad contents are logged, not raised."""
+        """Reload the file if it has changed, and return whether it was reloaded. Errors are logged, not raised."""
         stamp = self._file_stamp()
         if stamp == self._stamp:
             return False

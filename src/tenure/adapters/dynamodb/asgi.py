@@ -1,7 +1,7 @@
 """`Application`: DynamoDB's protocol as an ASGI application that you can mount in your own server.
 
-Clients sign the path, so their `endpoint_url` must include the mount point and end with a slash:
-"http://127.0.0.1:8000/dynamodb/".
+The request signature covers the path, so a client's `endpoint_url` must include the mount point and end with a slash,
+as in "http://127.0.0.1:8000/dynamodb/".
 """
 
 from __future__ import annotations
@@ -48,9 +48,10 @@ class Application:
 
         Args:
             store: the store that holds the tables.
-            keys: secrets by access key id. If given, requests must be signed; otherwise any signature is accepted.
-            region: the region in ARNs.
-            account: the account id in ARNs.
+            keys: maps access key ids to secret keys. If given, requests must be signed with one of them. Otherwise,
+                signatures are not verified.
+            region: the AWS region to use in ARNs.
+            account: the AWS account id to use in ARNs.
         """
         self._space = space_of(store)
         self._front = Front(Service(self._space, region=region, account=account), Verifier(keys) if keys else None)
@@ -62,7 +63,7 @@ class Application:
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
         """Handle one request, or the server's lifespan events.
 
-        `scope` describes the connection, `receive` awaits the server's next event, and `send` passes it a reply.
+        `scope`, `receive` and `send` are the standard ASGI arguments.
         """
         if scope["type"] == "lifespan":
             await self._live(receive, send)
@@ -104,7 +105,6 @@ async def read(receive: Receive) -> bytes | None:
 
 
 async def write(response: Response, send: Send) -> None:
-    """Send a response."""
     headers = [*response.headers, (b"content-length", str(len(response.body)).encode())]
     await send({"type": "http.response.start", "status": response.status, "headers": headers})
     await send({"type": "http.response.body", "body": response.body})

@@ -1,6 +1,6 @@
-"""The continuous-backup operations. No backups are made, but the setting is stored and reported for Terraform.
+"""DescribeContinuousBackups and UpdateContinuousBackups, provided for compatibility with Terraform.
 
-A table is durable because a majority of the members has it on disk.
+The setting is stored and reported, but no backups are made. Durability comes from replication to a majority of members.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def known(reader: Reader, name: str) -> Table:
 
 
 def described(table: Table) -> dict[str, Any]:
-    """Describe the stored setting, without dates, because nothing can be restored."""
+    """Describe the backup setting. The restorable dates are omitted, because no backups exist."""
     status = "ENABLED" if table.recovery_days else "DISABLED"
     recovery: dict[str, Any] = {"PointInTimeRecoveryStatus": status}
     if table.recovery_days:

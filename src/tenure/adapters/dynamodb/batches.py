@@ -39,7 +39,7 @@ def refuse_duplicates(store_keys: Iterable[bytes], message: str = DUPLICATES) ->
 
 
 def batch_get_item(request: BatchGetItem, _: RequestContext) -> Read:
-    """Read items of several tables. Keys that do not fit into the response are returned as unprocessed."""
+    """Read items from one or more tables. Keys whose items do not fit in the response are returned as unprocessed."""
     if not request.request_items:
         raise invalid("The requestItems parameter is required for BatchGetItem")
     if sum(len(table_request.keys) for table_request in request.request_items.values()) > MAX_READS:

@@ -34,7 +34,7 @@ class Bill:
     def __init__(self, wanted: str | None, *, transaction: bool = False) -> None:
         """Start counting. `wanted` is the request's ReturnConsumedCapacity.
 
-        A transaction costs twice as much, and lists its reads and writes separately.
+        For a transaction, the units are doubled and are also reported as read or write units.
         """
         self.wanted = wanted not in {None, "NONE"}
         self.detailed = wanted == "INDEXES"
@@ -55,7 +55,7 @@ class Bill:
         self.kinds[table] = "WriteCapacityUnits" if write else "ReadCapacityUnits"
 
     def add_write(self, table: Table, changed: Changed) -> None:
-        """Count the cost of an item's change for the table, and for each index that contains the item."""
+        """Add the capacity consumed by writing an item, for the table and for each affected index."""
         if not self.wanted:
             return
         self.add(table, write_units(max(changed.old_size, changed.new_size)), write=True)
@@ -103,7 +103,7 @@ class Bill:
 
 
 def shown(table: Table, index: Index, item: Item | None) -> Item | None:
-    """Return the part of an item that an index contains."""
+    """Return the item's projection in an index, or None if the item is not in the index."""
     if item is None or any(name not in item for name in index.key.names()):
         return None
     return projected(table, index, item)

@@ -53,7 +53,7 @@ def substitutions(
 
 
 def condition(request: Conditional, given: Substitutions) -> Predicate | None:
-    """Bind the request's ConditionExpression."""
+    """Build a predicate from the request's ConditionExpression, if it has one."""
     text = request.condition_expression
     if text is None:
         return None
@@ -62,7 +62,7 @@ def condition(request: Conditional, given: Substitutions) -> Predicate | None:
 
 
 def expected(request: SingleWrite) -> Predicate | None:
-    """Bind the legacy parameter Expected."""
+    """Build a predicate from the request's legacy Expected parameter, if it has one."""
     if request.expected is None:
         if request.conditional_operator is not None:
             raise invalid("ConditionalOperator cannot be used without Filter or Expected")
@@ -75,7 +75,7 @@ def expected(request: SingleWrite) -> Predicate | None:
 
 
 def single_condition(request: SingleWrite) -> Predicate | None:
-    """Return the condition of PutItem or DeleteItem, in either syntax."""
+    """Return the condition of a PutItem or DeleteItem request, from ConditionExpression or Expected."""
     if (
         request.condition_expression is None
         and request.expected is None
@@ -99,7 +99,7 @@ def single_condition(request: SingleWrite) -> Predicate | None:
 
 
 def update(text: str, given: Substitutions) -> Update:
-    """Bind an update expression."""
+    """Parse an update expression and substitute the request's names and values."""
     which = "UpdateExpression"
     return updates.bind(which, parser.update(which, text), given)
 
@@ -131,7 +131,7 @@ def update_and_condition(request: UpdateItem) -> tuple[Update, Predicate | None]
 
 
 def wanted(request: GetItem | KeysAndAttributes) -> Branch[bool] | None:
-    """Return the request's projection, in either syntax."""
+    """Return the request's projection, from ProjectionExpression or AttributesToGet."""
     old, new, names = request.attributes_to_get, request.projection_expression, request.expression_attribute_names
     if old is None and new is None and names is None:
         return None

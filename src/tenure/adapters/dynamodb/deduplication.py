@@ -1,16 +1,17 @@
 """Deduplicates retried writes.
 
-SDKs give each request an id, and resend it byte for byte when they retry. A write stores its response under a digest of
-the id and the body, in the same transaction. A retry gets that response and changes nothing, on any member and after
-any change of leader. The client token of TransactWriteItems works the same way, but lasts longer.
+AWS SDKs give each request an id, and a retry has the same id and body. Each write stores its response under a digest
+of the two, in the same transaction as the write itself. A retry receives the stored response and changes nothing, even
+if it reaches another member or the leader has changed. The client token of TransactWriteItems works the same way, but
+is remembered for longer.
 
-Responses are grouped by time period, so that a whole period can be dropped.
+Responses are grouped by time period, so that old ones can be deleted a period at a time.
 
-With `ReturnValues`, a response can be as large as an item. The first large responses in each period are stored intact,
-so that members running older releases can return them too. Later ones store each attribute separately, keyed by a
-digest of its content, so a thousand increments of a counter in a large item store the rest of the item only once.
-Beyond a size limit, the least recently used attributes are dropped. A retry then still changes nothing, but gets an
-error saying that its response is no longer available.
+With `ReturnValues`, a response can be as large as an item. Up to a budget for each period, large responses are stored
+in one piece, which is the only format that older releases can read. After that they are split into *parts*: each large
+attribute is stored under a digest of its content. Incrementing a counter in a large item a thousand times thus stores
+the other attributes only once. When the parts exceed a size limit, the least recently used are evicted. A retry that
+needs an evicted part still changes nothing, but gets an error saying that its response is no longer available.
 """
 
 from __future__ import annotations
@@ -37,15 +38,15 @@ PERIOD_BYTES = 5
 ID_BYTES = 16
 SMALL_BYTES = 512  # responses up to this size are stored whole
 PART_BYTES = 128  # attributes up to this size are not stored separately
-MAX_PARTS_BYTES = 64 << 20  # for each member
-MAX_WHOLE_BYTES = 4 << 20  # per period and member
+MAX_PARTS_BYTES = 64 << 20  # limit on the total size of the parts that one member stores
+MAX_WHOLE_BYTES = 4 << 20  # each member's budget per period for large responses that are not split
 PART = b"\xff" * 4  # key prefix of parts within a period; sorts after the responses
 PARTED = b"\x00"  # first byte of a split response; JSON never starts with it
 ENCODER = msgspec.json.Encoder()
 
 
 class Memory(NamedTuple):
-    """The key prefix for one kind of stored response, and its minimum retention."""
+    """Defines the key prefix for one kind of stored response, and the minimum time for which it is kept."""
 
     start: bytes
     period_s: int
@@ -68,7 +69,8 @@ class Memory(NamedTuple):
         return None
 
 
-INVOCATIONS = Memory(b"A", 120)  # SDKs give up on a request after a minute, and retry it within a second
+# SDKs time out after a minute and then retry within a second, so two minutes is long enough.
+INVOCATIONS = Memory(b"A", 120)
 TOKENS = Memory(b"K", 600)  # a token is valid for exactly one period: see `once_per_token`
 
 
@@ -91,7 +93,7 @@ class Parts:
     """
 
     def __init__(self, limit: int = MAX_PARTS_BYTES, whole: int = MAX_WHOLE_BYTES) -> None:
-        """`limit` caps the total size of all parts, and `whole` the size of large unsplit responses per period."""
+        """Allow up to `limit` bytes of parts in total, and `whole` bytes of large, unsplit responses per period."""
         self.limit = limit
         self.size = 0
         self.sizes: OrderedDict[bytes, int] = OrderedDict()
@@ -137,7 +139,7 @@ def once_per_request(
 ) -> Callable[[Writer], bytes]:
     """Wrap `work` so that it runs only once, even if the request is retried."""
     digest = digest_of(invocation, operation.encode(), body)
-    surplus: list[bytes] = []  # collected over all attempts, because an aborted attempt drops nothing
+    surplus: list[bytes] = []  # kept across attempts, because an aborted attempt's deletions must be repeated
 
     def once(writer: Writer) -> bytes:
         stored = INVOCATIONS.find(writer, now, digest)

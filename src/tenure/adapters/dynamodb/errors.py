@@ -10,7 +10,7 @@ DATA = "com.amazonaws.dynamodb.v20120810#"
 VALIDATION = "com.amazon.coral.validate#"
 SERVICE = "com.amazon.coral.service#"
 
-# Errors of the service itself, as opposed to the data model.
+# The namespace of each generic AWS error. All other errors use DynamoDB's own namespace, `DATA`.
 FAMILIES = {
     "ValidationException": VALIDATION,
     "SerializationException": SERVICE,
@@ -31,8 +31,8 @@ class ApiError(Exception):
     Attributes:
         name: the exception's name in every SDK.
         status: the HTTP status code.
-        members: further fields of the response.
-        retry_after_ms: how long the client should wait before it tries again, where that helps.
+        members: additional fields for the response body.
+        retry_after_ms: how long the client should wait before retrying, or None to send no hint.
     """
 
     def __init__(
@@ -58,7 +58,7 @@ class ApiError(Exception):
 
 
 def invalid(message: str) -> ApiError:
-    """Build the error for a request that is invalid, in general or for this table."""
+    """Build a ValidationException for an invalid request."""
     return ApiError("ValidationException", message)
 
 

@@ -43,7 +43,7 @@ class Whereabouts(Protocol):
         """Return the members that can receive a request for this group, in order of preference."""
 
     def is_left(self, group: int, id: int) -> bool:
-        """Whether the member is unresponsive and clients are being sent to another."""
+        """Whether the member is unresponsive and its traffic has been redirected to another member."""
 
 
 def unavailable(message: str) -> Reply:
@@ -84,7 +84,7 @@ class Upstream(asyncio.Protocol):
         if answer is not None and not answer.done():
             answer.set_result(reply)
 
-    # Callbacks of the event loop and of the parser.
+    # Event loop and parser callbacks.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Store the transport."""
@@ -140,7 +140,7 @@ class Forwarder:
         return self._whereabouts.is_replaced
 
     async def ask(self, group: int, request: bytes) -> Reply:
-        """Send a request to the best member of a group that accepts a connection, and return the reply."""
+        """Send a request to a group and return the reply. Tries members in order until one accepts a connection."""
         last_error = "its addresses belong to another group or store, or to a replaced cluster"
         for id in self._whereabouts.candidates(group):
             if id not in self._endpoints[group]:

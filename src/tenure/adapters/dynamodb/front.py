@@ -36,7 +36,7 @@ PAGES = "Requests from web pages are only accepted if access keys are configured
 
 
 class Response(NamedTuple):
-    """A response, with all headers except those about the connection."""
+    """An HTTP response. The caller adds the connection-level headers."""
 
     status: int
     headers: list[tuple[bytes, bytes]]
@@ -44,7 +44,7 @@ class Response(NamedTuple):
 
 
 class Front:
-    """The HTTP side of a `Service`."""
+    """Authenticates HTTP requests and passes them to a `Service`."""
 
     def __init__(self, service: Service, verifier: Verifier | None = None, router: Router | None = None) -> None:
         """Wrap a service. Without a `verifier`, any signature is accepted. Pass `router` for a multi-group store."""
@@ -53,13 +53,13 @@ class Front:
         self.accept(verifier)
 
     def accept(self, verifier: Verifier | None) -> None:
-        """From now on, accept only requests that `verifier` accepts, on both the fast and the general path."""
+        """Use `verifier` to authenticate all future requests, including those on the GetItem fast path."""
         self.verifier = verifier
         reads = point_reads(self.service.space, verifier)
         self.point_reads = reads if self.router is None else CheckedReads(reads, self.router)
 
     def respond(self, method: str, path: str, headers: Headers, body: bytes) -> Response | Awaitable[Response]:
-        """Answer a request, without suspending if possible."""
+        """Handle a request. Returns the response directly if it is ready, or an awaitable otherwise."""
         if self.verifier is None and b"origin" in headers:
             # Without signatures, any web page opened on this machine could reach the data, so refuse browsers.
             headers = {name: text for name, text in headers.items() if name != b"origin"}
@@ -76,8 +76,8 @@ class Front:
             return Response(404, common(headers), b"")
         try:
             if self.verifier is not None:
-                # Use this machine's wall clock, not the group's time. The client signs with its own clock, and the
-                # check must work without a leader.
+                # Use this machine's wall clock instead of the cluster's time, because the signature's timestamp comes
+                # from the client's wall clock, and the check must work without a leader.
                 self.verifier.verify(method, path, headers, body, time.time())
         except ApiError as error:
             return finished(refusal(error), headers)

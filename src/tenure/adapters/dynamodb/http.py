@@ -1,7 +1,7 @@
 """An asyncio protocol that serves HTTP/1.1.
 
-A connection's requests are answered in order. Read-ahead is bounded: reading pauses while one request is being answered
-and the next has fully arrived. Responses pause while the client is not reading them.
+Requests on a connection are answered in order. To limit buffering, the server stops reading once a complete request is
+queued behind the current one, and stops writing while the client is not reading.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ if TYPE_CHECKING:
 __all__ = ["Clients", "Connection"]
 
 MAX_HEAD_BYTES = 64 * 1024
-MAX_HELD_BYTES = 256 * 1024 * 1024  # total for all unanswered requests
+MAX_HELD_BYTES = 256 * 1024 * 1024  # limit on the combined body size of all pending requests
 MAX_AHEAD = 16  # maximum pipelined requests queued per connection
 LINGER_S = 2.0
-IDLE_S = 120.0  # also applies to an incomplete request
+IDLE_S = 120.0  # a connection is closed after this long without a complete request
 
 REASONS = {status.value: status.phrase.encode() for status in HTTPStatus}
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -91,12 +91,12 @@ class Connection(asyncio.Protocol):
         self.body = bytearray()
 
     def forget(self) -> None:
-        """Drop buffered requests that are not being answered."""
+        """Discard all buffered requests except the one in progress."""
         self.clients.held_bytes -= len(self.body) + sum(len(request.body) for request in self.waiting)
         self.waiting.clear()
         self.begin()
 
-    # Callbacks of the event loop.
+    # Event loop callbacks.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Register a new client."""
@@ -145,7 +145,7 @@ class Connection(asyncio.Protocol):
         self.transport.write(answer)
         return True
 
-    # Callbacks of the parser.
+    # Parser callbacks.
 
     def on_message_begin(self) -> None:
         """Note that a request is being received."""
@@ -211,7 +211,7 @@ class Connection(asyncio.Protocol):
             if len(self.waiting) > MAX_AHEAD:
                 raise ValueError("too many pipelined requests")
 
-    # Answering.
+    # Sending responses.
 
     def answer(self) -> bool:
         """Answer queued requests in order until one has to wait. Returns whether all were answered."""

@@ -1,7 +1,7 @@
 """Backfills a new index with entries for existing items.
 
-Once an index is defined, every write maintains its own entries, so a single pass over the table is enough. The pass
-runs in batches, and repeating a batch is harmless.
+Once an index is defined, all later writes keep it up to date, so a single pass over the table is enough. The pass runs
+in batches, and repeating a batch is harmless.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ STEP_BYTES = 4 << 20  # limit on the size of one batch's entries
 
 
 def enter(writer: Writer, table: Table, after: bytes | None) -> bytes | None:
-    """Index the next batch of items after `after`. Returns where to continue, or None at the end."""
+    """Index the batch of items that follows the key `after`. Returns the last key indexed, or None when done."""
     start = prefix(table.number)
     first = start if after is None else after + b"\x00"
     size = 0
@@ -40,7 +40,7 @@ def enter(writer: Writer, table: Table, after: bytes | None) -> bytes | None:
 
 
 def complete(writer: Writer, table: Table) -> Table:
-    """Declare every index of the table complete."""
+    """Mark all of the table's indexes as fully backfilled."""
     done = msgspec.structs.replace(
         table,
         indexes=tuple(msgspec.structs.replace(index, complete=True) for index in table.indexes),

@@ -1,4 +1,4 @@
-"""Encodes item keys as bytes that sort like the values.
+"""Encodes item keys as bytes, preserving their sort order.
 
 A string or binary is encoded as its bytes, with zero bytes escaped and a terminator that sorts below every byte. A
 number is encoded as sign, exponent and digits. What follows an encoded value never affects the order, so encoded values

@@ -1,4 +1,4 @@
-"""Background work: clears dropped tables, expires items, backfills indexes and forgets old responses.
+"""Background maintenance: clears dropped tables, expires items, backfills indexes and deletes old stored responses.
 
 The leader does this work in small transactions that recheck what they remove, so it is safe even if two members believe
 that they are the leader. A failure in one table does not delay the others.
@@ -7,7 +7,7 @@ that they are the leader. A failure in one table does not delay the others.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable  # noqa: TC003 - of an alias
+from collections.abc import Callable  # noqa: TC003 - used in a type alias
 from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
@@ -39,7 +39,7 @@ PAUSE_S = 1.0
 SHORT_PAUSE_S = 0.005  # yields to clients while there is more work to do
 COUNT_EVERY_S = 3600.0
 STEP = 200  # records removed by one write
-STEP_BYTES = 4 << 20  # size of the items expired per write, since a stream stores a copy of each
+STEP_BYTES = 4 << 20  # limits the bytes expired per write, because each deleted item may be copied to a stream
 COUNT_STEP = 2000  # items counted at a time
 FIVE_YEARS_S = 5 * 366 * 24 * 3600
 
@@ -55,7 +55,7 @@ class Count(NamedTuple):
 
 
 class Maintenance:
-    """The background work of one member.
+    """Runs background maintenance on one member.
 
     Attributes:
         streams: the memory usage of stream records on this member.
@@ -64,7 +64,7 @@ class Maintenance:
     def __init__(
         self, space: Space, *, clock: Callable[[], float] | None = None, max_stream_bytes: int | None = None
     ) -> None:
-        """`clock` overrides the group's time for expiry, and `max_stream_bytes` the configured limit."""
+        """By default, `clock` is the cluster's time, and `max_stream_bytes` comes from the member's settings."""
         self.space = space
         self.clock = partial(date, space) if clock is None else clock
         config: Config = getattr(space, "config", None) or Config()
@@ -207,7 +207,7 @@ def clear(dropped: bytes, writer: Writer) -> None:
 
 
 def walk_of(table: Table) -> Walk:
-    """Identify a table's backfill. Adding another index starts a new one."""
+    """Return an id for a table's backfill. The id changes with the set of indexes, which restarts the backfill."""
     expiry = 0 if table.expiry is None else table.expiry.number
     return (table.number, expiry, *(index.number for index in table.indexes))
 
@@ -241,5 +241,4 @@ def count_on(number: int, count: Count, reader: Reader) -> Count:
 
 
 def put(key: bytes, value: bytes, writer: Writer) -> None:
-    """Write one key."""
     writer.put(key, value)

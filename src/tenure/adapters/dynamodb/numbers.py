@@ -20,7 +20,7 @@ __all__ = ["add", "canonical", "decimal", "size", "subtract"]
 DIGITS = 38
 MAX_TEXT = 1000  # enough for any storable number, even with a few redundant zeros
 
-# `Decimal` would also read "NaN", "Infinity", underscores and the digits of other scripts.
+# Stricter than `Decimal`, which also accepts "NaN", "Infinity", underscores and non-ASCII digits.
 WRITTEN = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", re.ASCII)
 EXACT = Context(prec=DIGITS, Emax=125, Emin=-130, traps=[Inexact, Overflow, Subnormal, InvalidOperation])
 
@@ -63,7 +63,7 @@ def calculated(operation: Callable[[Decimal, Decimal], Decimal], left: str, righ
         return plain(operation(decimal(left), decimal(right)))
     except Subnormal as error:
         raise out_of_range(error) from None
-    except DecimalException:  # AWS reports too many digits the same way
+    except DecimalException:  # AWS also reports a result with too many digits as an overflow
         raise out_of_range(Overflow()) from None
 
 
@@ -86,7 +86,7 @@ def plain(number: Decimal) -> str:
 
 
 def out_of_range(error: DecimalException) -> ApiError:
-    """Build the error for a number that the decimal context refuses."""
+    """Convert a `decimal` exception to the corresponding DynamoDB error."""
     if isinstance(error, Overflow):
         return invalid("Number overflow. Attempting to store a number with magnitude larger than supported range")
     if isinstance(error, Subnormal):

@@ -39,7 +39,7 @@ COMPARISONS = {
     "BETWEEN": ("BETWEEN", 2),
 }
 
-# The value types that a comparison accepts. A comparison without an entry accepts all.
+# `TYPES` lists the value types that each comparison accepts. Unlisted comparisons accept any type.
 SCALARS = frozenset({"S", "N", "B", "BOOL", "NULL"})
 ORDERED = frozenset({"S", "N", "B"})
 TYPES = {
@@ -125,7 +125,7 @@ def comparison(name: str, operator: str, listed: list[Any], values: Values) -> C
     operands = [values.placeholder(value) for value in listed]
     check_types(operator, listed)
     test = Test(symbol, (path, *operands))
-    if operator == "NOT_CONTAINS":  # false for a missing attribute
+    if operator == "NOT_CONTAINS":  # must not match if the attribute is missing
         return syntax.All((Test("attribute_exists", (path,)), syntax.Not(test)))
     return test
 
@@ -137,7 +137,7 @@ def check_types(operator: str, listed: list[Value]) -> None:
         raise invalid(f"{START}AttributeValues inside AttributeValueList must be of same type")
     if kinds and operator in TYPES and kinds[0] not in TYPES[operator]:
         raise invalid(f"{START}ComparisonOperator {operator} is not valid for {kinds[0]} AttributeValue type")
-    if operator == "BETWEEN" and ordered(listed[0]) > ordered(listed[1]):  # type: ignore[operator] # both have an order
+    if operator == "BETWEEN" and ordered(listed[0]) > ordered(listed[1]):  # type: ignore[operator] # neither is None
         raise invalid(
             "The BETWEEN condition was provided a range where the lower bound is greater than the upper bound"
         )

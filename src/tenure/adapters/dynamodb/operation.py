@@ -1,7 +1,7 @@
-"""The result types of operations: an immediate response, or work to run in one transaction.
+"""The types that an operation can return: an immediate response, or a `work` function to run in one transaction.
 
-Operations first validate everything that does not need the store. Their work may be done more than once, so it must
-have no side effects other than its writes to the store.
+An operation first validates what it can without reading the store. Its `work` function may be called more than once, so
+it must have no side effects other than writing to the store.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ __all__ = ["Answer", "Read", "RequestContext", "Write"]
 Answer: TypeAlias = dict[str, Any]
 
 
-class Read(NamedTuple):  # created per request, and faster to create than a dataclass
-    """Work that only reads."""
+class Read(NamedTuple):  # not a dataclass, which would be slower to create for each request
+    """A function to run in a read-only transaction."""
 
     work: Callable[[Reader], Answer]
     consistent: bool = True
 
 
 class Write(NamedTuple):
-    """Work that may change something."""
+    """A function to run in a read-write transaction."""
 
     work: Callable[[Writer], Answer]
 

@@ -25,10 +25,10 @@ def point_reads(space: Space, verifier: Verifier | None) -> PointReads:
 
 
 def accepted(verifier: Verifier) -> Signatures:
-    """Build the fast path's signature checker, which handles the common cases that `verifier` accepts."""
+    """Build the fast path's signature checker. It uses `verifier`'s keys, but handles only the common cases."""
 
     def signer(authorization: bytes) -> Signer | None:
-        """Build a signer from an Authorization header with its signature cut off. None if it is not accepted."""
+        """Build a signer from an Authorization header minus its signature. Returns None for a bad header or key id."""
         try:
             parsed = signature.parse_authorization(authorization.decode() + UNSIGNED)
         except ApiError:

@@ -95,7 +95,7 @@ def scan(request: Scan, _: RequestContext) -> Read:
 
     def bounds(table: Table, index: Index | None) -> Range:
         start = prefix(table.number if index is None else index.number)
-        # The first hash of this segment and of the next.
+        # Divide the hash space evenly among the segments, rounding up.
         first, end = (-(-part * HASHES // segments) for part in (segment, segment + 1))
         return Range(
             start + first.to_bytes(keys.HASH_BYTES, "big"),
@@ -286,7 +286,7 @@ class Page:
         self.last: bytes | None = None
 
     def fill(self, records: Iterator[bytes]) -> None:
-        """Read until the page or the range ends."""
+        """Add records until the page is full or there are none left."""
         whole, predicate, wanted = self.view.whole, self.predicate, self.view.wanted
         decoded = predicate is not None or not whole or (wanted is not None and not self.count_only)
         for record in records:

@@ -32,14 +32,14 @@ class KeyTest(NamedTuple):
 
 
 class Range(NamedTuple):
-    """The keys with first <= key < end."""
+    """A range of store keys, with first <= key < end. If `end` is None, there is no upper bound."""
 
     first: bytes
     end: bytes | None
 
 
 def key_tests(which: str, tree: Condition, given: Substitutions) -> dict[str, KeyTest]:
-    """Return the tests of a key condition by attribute name."""
+    """Split a key condition into its tests, keyed by attribute name."""
     tests: dict[str, KeyTest] = {}
     stack = [tree]
     while stack:
@@ -76,7 +76,7 @@ def key_test(which: str, test: syntax.Test, given: Substitutions) -> tuple[str, 
 
 
 def key_range(which: str, table: Table, names: KeyNames, number: int, tests: dict[str, KeyTest]) -> Range:
-    """Return the range of matching items in a table or index with these key attributes."""
+    """Return the range of store keys that satisfy `tests` in the table or index identified by `number`."""
     for name in names.names():
         if name == names.partition and name not in tests:
             raise invalid(f"Query condition missed key schema element: {name}")
@@ -126,7 +126,7 @@ def sort_range(which: str, start: bytes, test: KeyTest) -> Range:
     here = start + keys.encoded(*only(value))
     if operator == "BETWEEN":
         last = test.values[1]
-        if ordered(value) > ordered(last):  # type: ignore[operator] # key attributes have an order
+        if ordered(value) > ordered(last):  # type: ignore[operator] # key attributes are always comparable
             raise expression_error(
                 which,
                 "The BETWEEN operator requires upper bound to be greater than or equal to lower bound; "

@@ -1,8 +1,8 @@
 """Measures the memory that streams use, and decides which records to drop.
 
-Records are kept for a day, or until their total size exceeds the limit. The largest stream then loses its oldest
-records, so that a busy table does not affect a quiet one. Every member measures each record once, so that it can report
-metrics and already knows the sizes if it becomes leader. Only the leader drops records.
+Records are kept for a day. If their total size exceeds the limit sooner, the oldest records of the largest stream are
+dropped, so that a busy table does not affect a quiet one. Only the leader drops records, but every member tracks their
+sizes, both to report metrics and to be ready if it becomes the leader.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ __all__ = ["Records", "Streams", "drop"]
 
 KEPT_S = 24 * 3600
 TREE_BYTES = 64  # storage overhead per record, for its key and tree node
-STEP = 1000  # records that are measured or dropped at a time
-FEW = 32  # records that are read at a time: each may hold two items
+STEP = 1000  # batch size for measuring or dropping records
+FEW = 32  # batch size for reads; small, because a record can hold both the old and the new item
 
 
 class Records(NamedTuple):
@@ -36,7 +36,7 @@ class Records(NamedTuple):
 
 
 class Sizes:
-    """The sizes of a stream's records, the oldest first."""
+    """The sizes of a stream's records, oldest first."""
 
     __slots__ = ("first", "size", "sizes")
 
@@ -47,11 +47,11 @@ class Sizes:
 
     @property
     def end(self) -> int:
-        """The number after the last measured record."""
+        """The number of the next record to measure."""
         return self.first + len(self.sizes)
 
     def follow(self, reader: Reader, stream: Stream) -> bool:
-        """Forget dropped records and measure some new ones. Returns whether more may remain."""
+        """Forget dropped records and measure a batch of new ones. Returns whether more may remain."""
         if not self.sizes or reader.get(streams.record_key(stream.number, self.first)) is None:
             oldest = streams.oldest(reader, stream)
             gone = oldest - self.first
@@ -67,9 +67,10 @@ class Sizes:
         return True
 
     def before(self, date: float, reader: Reader, stream: int) -> int:
-        """Return the end of the next batch of records written before `date`.
+        """Find the next batch of records written before `date`, and return its exclusive end.
 
-        Any record before an expired one also counts as expired, because the clock may have been corrected in between.
+        Timestamps can be out of order after a clock correction, so all records that precede an expired record are
+        treated as expired too.
         """
         end, distance = self.first, 1
         while distance <= len(self.sizes):
@@ -79,7 +80,7 @@ class Sizes:
         return end
 
     def beyond(self, surplus: int) -> int:
-        """Return the end of the next batch of oldest records to drop in order to free `surplus` bytes."""
+        """Find the next batch of records to drop in order to free `surplus` bytes, and return its exclusive end."""
         end = self.first
         for size in islice(self.sizes, STEP):
             if surplus <= 0:
@@ -93,7 +94,7 @@ class Streams:
     """Tracks the measured records of all streams."""
 
     def __init__(self, limit: int) -> None:
-        """`limit` is the memory that all records may take, in bytes."""
+        """`limit` is the maximum total size of all stream records, in bytes."""
         self.limit = limit
         self.sizes: dict[int, Sizes] = {}
 
@@ -125,6 +126,6 @@ class Streams:
 
 
 def drop(records: Records, writer: Writer) -> None:
-    """Drop records. Numbers are never reused, so this is safe even if two members believe that they lead."""
+    """Delete a range of records. Record numbers are never reused, so this is safe even on a deposed leader."""
     for number in range(records.first, records.end):
         writer.delete(streams.record_key(records.stream, number))

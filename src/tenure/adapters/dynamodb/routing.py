@@ -1,7 +1,9 @@
 """Routes each request to the group that owns its table. Must be used from a single event loop.
 
-SDKs use a single endpoint and do not follow redirects. A table's *prefix*, its name up to the first dot, is hashed like
-a key. A forwarded request keeps its headers, so the owner can check the signature and recognise a retry. An extra
+SDKs use a single endpoint and do not follow redirects, so members forward requests themselves. A table's group is found
+by hashing its *prefix*, the part of its name before the first dot, in the same way as a key.
+
+A forwarded request keeps its headers, so the owning group can check the signature and recognise a retry. An extra
 header names the intended store and group. The receiver checks that header, and never forwards the request again.
 """
 
@@ -44,7 +46,7 @@ REPLACED = (
 
 
 def tables_of(request: Any) -> list[str]:
-    """Return the tables that a decoded request concerns, by name or ARN."""
+    """Return the names or ARNs of the tables that a decoded request refers to."""
     if (name := getattr(request, "table_name", None)) is not None:
         return [name]
     match request:
@@ -87,14 +89,16 @@ class Router:
         here: Callable[[], Reply | Awaitable[Reply]],
         request: Any,
     ) -> Reply | Awaitable[Reply] | None:
-        """Return the reply to a request, or None if it should be handled locally. Raises `ApiError`.
+        """Return the reply to a request that involves other groups, or None if it should be handled locally.
 
-        `request` is the decoded body. `here` returns this group's reply to it.
+        `request` is the decoded body, and calling `here` runs the request in this group. Raises `ApiError` if the
+        request is invalid.
         """
         if self.forwarder.is_replaced:
             return unavailable(REPLACED)
         prefixes = set(map(prefix_of, tables_of(request)))
-        if len(prefixes) > 1:  # reject even if one group owns them all, so programs cannot rely on a lucky hash
+        # Reject mixed prefixes even if they happen to hash to the same group, so that programs cannot depend on that.
+        if len(prefixes) > 1:
             raise invalid(SEVERAL_PREFIXES)
         own = self._share.group
         owner = slot_of(prefixes.pop()) * self._share.groups // SLOTS if prefixes else None

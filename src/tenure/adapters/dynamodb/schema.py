@@ -1,15 +1,16 @@
 """Table schemas, and the layout of tables' keys in the store.
 
-All keys of a table or index start with a number that is never reused. Dropping one only forgets its number;
-`Maintenance` deletes the data later. The keys are:
+Each table and index has a numeric id (`number`), which prefixes its keys and is never reused. Dropping a table or index
+only marks its id as dropped; `Maintenance` deletes the data later. Below, a *position* consists of the hash of the
+partition key, the partition key itself, and the sort key.
 
-    T name                          a table's description
-    C                               the last number allocated
-    G number                        a number whose records are waiting to be deleted
-    D number hash partition sort    an item
-    D number hash partition sort + hash partition sort of the item      an index entry; its value is the offset of the +
-    N number                        the item and byte counts of a number, for large tables
-    A, K time id                    a response kept for a retry (`deduplication`)
+    T name                               a table's description
+    C                                    the last id allocated
+    G id                                 marks an id whose data is waiting to be deleted
+    D id position                        an item
+    D id index-position item-position    an index entry; its value is the offset of item-position in the key
+    N D id                               the item count and total size of a large table
+    A or K, period, digest               a record used to detect retries (see `deduplication`)
 """
 
 from __future__ import annotations
@@ -67,7 +68,7 @@ Kind = Literal["S", "N", "B"]
 
 
 class KeyNames(Struct, frozen=True):
-    """The attributes that a key is made of."""
+    """The attribute names of a partition key and an optional sort key."""
 
     partition: str
     sort: str | None = None
@@ -83,7 +84,7 @@ class Index(Struct, frozen=True):
     name: str
     number: int
     key: KeyNames
-    everywhere: bool  # a global index, with its own partition key
+    everywhere: bool  # true for a global index, false for a local one
     projection: Literal["ALL", "KEYS_ONLY", "INCLUDE"] = "ALL"
     attributes: tuple[str, ...] = ()
     complete: bool = True  # false while existing items are being backfilled
@@ -112,8 +113,8 @@ class Stream(Struct, frozen=True):
 class Table(Struct, frozen=True):
     """A table's schema and settings.
 
-    Earlier releases read this record too, as long as a group can be downgraded. They ignore unknown fields, and drop
-    them when they change the table. So a new field needs a default, and no item may depend on it.
+    Older releases must be able to read this record after a downgrade. They ignore unknown fields, and drop them when
+    they update the table. A new field must therefore have a default, and stored items must not depend on it.
     """
 
     name: str
@@ -189,8 +190,8 @@ class Table(Struct, frozen=True):
     def check_index_keys(self, item: Item, old: Item | None = None) -> None:
         """Reject an item with an invalid index key.
 
-        For an update, `old` is the previous item. AWS also rejects an update that keeps an invalid attribute from
-        before the index existed, but with a different message.
+        For an update, pass the previous item as `old`. An item written before the index was created can already have an
+        invalid index key. Like AWS, we reject an update that leaves it in place, but with a different message.
         """
         for index in self.indexes:
             for name in index.key.names():
@@ -245,8 +246,8 @@ class Table(Struct, frozen=True):
     def entries(self, item: Item | None, position: bytes, *, former: bool = False) -> dict[bytes, bytes]:
         """Return the index entries for the item at `position`. An index omits items without a valid index key.
 
-        With `former`, also return the entries that older releases would have written (they only checked the type), so
-        that those are deleted with the item.
+        Older releases checked only the type of an index key, so they also indexed some invalid keys. Pass `former` to
+        include those entries, so that they can be deleted with the item.
         """
         entries: dict[bytes, bytes] = {}
         if item is None:
@@ -270,7 +271,6 @@ class Table(Struct, frozen=True):
 
 
 def check_size(value: Value, *, sort: bool) -> None:
-    """Reject a key attribute that is too long."""
     fault = size_fault(value, sort=sort)
     if fault is not None:
         raise invalid(fault)
@@ -299,7 +299,7 @@ def only(value: Value) -> tuple[str, str]:
 
 
 def prefix(number: int) -> bytes:
-    """Return the key prefix of a table or index number."""
+    """Return the key prefix for the table or index with this number."""
     return RECORDS + number.to_bytes(NUMBER_BYTES, "big")
 
 
@@ -370,7 +370,7 @@ def tables(reader: Reader, after: str = "") -> Iterator[Table]:
 
 
 def few_at_a_time(reader: Reader, first: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the pairs with first <= key < end, fetching few at a time because each may be as large as an item."""
+    """Yield the pairs with first <= key < end. Fetches them in small batches, because values can be large."""
     while True:
         key, count = first, 0
         for key, value in islice(reader.items(first, end), FEW):

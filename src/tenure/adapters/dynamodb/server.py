@@ -173,13 +173,14 @@ def serve(
     Args:
         store: the store that holds the tables.
         address: "host:port" to listen on. Port 0 picks a free port, available in `Server.address`.
-        keys: secrets by access key id. If given, requests must be signed; otherwise any signature is accepted.
+        keys: maps access key ids to secret keys. If given, requests must be signed with one of them. Without `keys` or
+            `keys_file`, signatures are not verified.
         keys_file: a file in the format of `~/.aws/credentials` to use instead of `keys`. Reloaded when it changes.
         tls: the context for HTTPS, or None for plain HTTP.
-        region: the region in ARNs.
-        account: the account id in ARNs.
-        insecure: listen on addresses other than loopback even if `keys` or `tls` are missing.
-        upkeep: whether to run background maintenance, such as removing expired items. The leader does this work.
+        region: the AWS region to use in ARNs.
+        account: the AWS account id to use in ARNs.
+        insecure: allow a non-loopback address even without access keys or TLS.
+        upkeep: whether to run background maintenance, such as removing expired items while this member is the leader.
 
     Raises:
         InvalidArgument: the address is invalid, or other machines can reach it and `keys` or `tls` is missing.

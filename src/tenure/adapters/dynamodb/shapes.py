@@ -30,7 +30,7 @@ Names = dict[str, str] | None
 Values = dict[str, Any] | None
 Positive = Annotated[int, Meta(ge=1)]
 
-# In the order in which AWS lists them.
+# The values are in the same order as in AWS's error messages.
 Capacity = Literal["INDEXES", "TOTAL", "NONE"] | None
 Metrics = Literal["SIZE", "NONE"] | None
 OnFailure = Literal["ALL_OLD", "NONE"] | None
@@ -44,7 +44,7 @@ Comparison = Literal[
 
 
 class Shape(Struct, rename="pascal"):
-    """Fields are named `TableName` on the wire and `table_name` in Python."""
+    """Base class for request schemas. A field such as `table_name` is named `TableName` on the wire."""
 
 
 class Expected(Shape):
@@ -64,7 +64,7 @@ class OldCondition(Shape):
 
 
 class OldUpdate(Shape):
-    """A legacy change of one attribute."""
+    """A legacy update to one attribute."""
 
     value: Attributes | None = None
     action: Literal["PUT", "ADD", "DELETE"] | None = None
@@ -93,7 +93,7 @@ class Conditional(Shape):
 
 
 class SingleWrite(Conditional):
-    """Adds the fields that writes have only outside transactions."""
+    """The fields shared by PutItem, DeleteItem and UpdateItem."""
 
     expected: dict[str, Expected] | None = None
     conditional_operator: Operator = None
@@ -194,7 +194,7 @@ class WriteRequest(Shape):
 
 
 class BatchWriteItem(Shape):
-    """Puts and deletes in several tables."""
+    """Puts and deletes items in one or more tables."""
 
     request_items: dict[str, Annotated[list[WriteRequest], Meta(min_length=1)]]
     return_consumed_capacity: Capacity = None
@@ -221,10 +221,10 @@ class TransactUpdate(Conditional, kw_only=True):
 
 
 class TransactCheck(Conditional, kw_only=True):
-    """A condition on an item that the transaction leaves as it is."""
+    """A condition check in a transaction. It does not modify the item."""
 
     key: Attributes
-    condition_expression: str  # required here
+    condition_expression: str  # required, unlike in the base class
 
 
 class TransactWriteItem(Shape):
@@ -308,7 +308,7 @@ class MaxRequests(Shape):
 
 
 class WarmThroughput(Shape):
-    """The capacity units per second that AWS would have ready immediately."""
+    """The warm throughput setting, which is stored and reported but has no effect."""
 
     read_units_per_second: Positive | None = None
     write_units_per_second: Positive | None = None
@@ -340,7 +340,7 @@ class Tag(Shape):
 
 
 class Encryption(Shape):
-    """The key that a table is encrypted with at rest."""
+    """A table's server-side encryption settings."""
 
     enabled: bool | None = None
     sse_type: Literal["AES256", "KMS"] | None = field(default=None, name="SSEType")
@@ -377,7 +377,7 @@ class CreateTable(TableSettings, kw_only=True):
 
 
 class ChangedIndex(Shape):
-    """A change of an index's throughput."""
+    """An update to an index's throughput."""
 
     index_name: IndexName
     provisioned_throughput: Throughput | None = None
@@ -392,7 +392,7 @@ class DroppedIndex(Shape):
 
 
 class IndexUpdate(Shape):
-    """The creation, change or deletion of an index."""
+    """Creates, updates or deletes a global index."""
 
     create: NewIndex | None = None
     update: ChangedIndex | None = None
@@ -501,7 +501,7 @@ class GetRecords(Shape):
 
 
 class Nothing(Shape):
-    """A request without relevant fields."""
+    """A request that takes no parameters."""
 
 
 class Entries(Shape):
@@ -622,14 +622,15 @@ def violated(body: bytes, path: str | None, constraint: str, holds: Callable[[An
     """
     steps = STEP.findall(path or "")
     culprit = (".".join(camel(name) for name, _ in steps if name), None)
-    # Decoding stopped at this field, so the rest may be invalid JSON, too deep, or repeat the field with another type.
+    # The first decode stopped at the invalid field, so the rest of the body is unchecked. It may be malformed, be
+    # nested too deeply, or repeat the field with another type.
     with suppress(msgspec.DecodeError, RecursionError, AttributeError, LookupError, TypeError, ValueError):
         culprit = next((pair for pair in values_at(msgspec.json.decode(body), steps) if not holds(pair[1])), culprit)
     return constrained(*culprit, constraint)
 
 
 def values_at(content: Any, steps: list[tuple[str, str]], *before: str) -> Iterator[tuple[str, Any]]:
-    """Yield each value at a path, with its path in AWS's notation. A path through a map can match several."""
+    """Yield (path in AWS's notation, value) for each value that `steps` leads to. A map can give several matches."""
     if not steps:
         yield ".".join(before), content
         return

@@ -1,8 +1,7 @@
-"""Verifies AWS Signature Version 4, which proves a request's sender and integrity.
+"""Verifies AWS Signature Version 4, which authenticates a request and protects it from tampering.
 
-A key's secret is never sent. The client signs the request's headers and the digest of its body with a key that is
-derived from the secret, the day, the region and the service's name. The server computes the same signature and compares
-them.
+The secret key is never sent. The client signs the request's headers and a digest of its body, using a key derived from
+the secret, the date, the region and the service name. The server computes the signature too and compares the two.
 """
 
 from __future__ import annotations
@@ -43,11 +42,11 @@ class Verifier:
     """Verifies request signatures against a set of access keys."""
 
     def __init__(self, secrets: Mapping[str, str]) -> None:
-        """`secrets` maps access key ids to secrets. Several keys allow rotating them one at a time."""
+        """`secrets` maps access key ids to secret keys."""
         self.secrets = dict(secrets)
 
     def verify(self, method: str, path: str, headers: Mapping[bytes, bytes], body: bytes, now: float) -> None:
-        """Reject a request without a recent signature by a known key. Header names are in lower case.
+        """Check that the request was signed recently with a known key. Header names must be in lower case.
 
         Raises:
             ApiError: the signature is missing or invalid. The error has the name that SDKs expect.
@@ -77,12 +76,10 @@ class Verifier:
 
 
 def header_value(headers: Mapping[bytes, bytes], name: str) -> str:
-    """Return a header's value, or an empty string."""
     return headers.get(name.encode(), b"").decode("latin-1")
 
 
 def parse_authorization(header: str) -> Authorization:
-    """Parse an Authorization header."""
     if not header:
         raise ApiError("MissingAuthenticationTokenException", "Request is missing Authentication Token")
     algorithm, _, rest = header.strip().partition(" ")
@@ -122,7 +119,7 @@ def signed_at(stamp: str) -> float:
 
 
 def check_time(stamp: str, day: str, now: float) -> None:
-    """Reject a signature that is too old, or whose scope names another day."""
+    """Reject a timestamp that is too far from `now`, or does not match the date in the credential scope."""
     signed = signed_at(stamp)
     if not stamp.startswith(day):
         raise ApiError("InvalidSignatureException", "Date in Credential scope does not match YYYYMMDD from the request")

@@ -46,7 +46,7 @@ __all__ = [
 
 START = "One or more parameter values were invalid: "
 MAX_NAMES = 100
-# The UpdateTable fields that count as a change on their own, apart from index updates.
+# An UpdateTable request must contain an index update or at least one of these fields.
 CHANGEABLE = frozenset(
     {
         "billing_mode",
@@ -62,12 +62,11 @@ CHANGEABLE = frozenset(
 
 
 def missing(name: str) -> str:
-    """Return the message for a table that does not exist."""
     return f"Requested resource not found: Table: {name} not found"
 
 
 def check_billing(mode: str | None, throughput: shapes.Throughput | None) -> bool:
-    """Return whether a table is billed per request. Throughput must be given if and only if it is not."""
+    """Return whether billing is on demand. `throughput` is required for provisioned billing and forbidden otherwise."""
     if mode == "PAY_PER_REQUEST":
         if throughput is not None:
             raise invalid(
@@ -125,7 +124,7 @@ def create_table(request: shapes.CreateTable, context: RequestContext) -> Write:
 
 
 def refuse_unknown(request: shapes.TableSettings) -> None:
-    """Reject unsupported features, instead of letting the client wait for them."""
+    """Reject unsupported features. If they were ignored, the client would wait for them to take effect."""
     for name, given in (
         ("ResourcePolicy", request.resource_policy),
         ("ReplicaUpdates", request.replica_updates),
@@ -137,7 +136,7 @@ def refuse_unknown(request: shapes.TableSettings) -> None:
 
 
 def encrypted(table: Table, specification: shapes.Encryption | None) -> Table:
-    """Return the table with the requested encryption key, which is only stored and reported."""
+    """Return the table with new encryption settings. They are stored and reported, but nothing is encrypted."""
     if specification is None:
         return table
     enabled = specification.enabled is True
@@ -185,7 +184,7 @@ def delete_table(request: shapes.OfTable, context: RequestContext) -> Write:
 
 
 def update_table(request: shapes.UpdateTable, context: RequestContext) -> Write:
-    """Change how a table is billed, its stream, its protection, or one of its global indexes."""
+    """Update a table's settings, such as billing, streams and deletion protection, or its global indexes."""
     name = table_name(request.table_name)
     refuse_unknown(request)
     if all(getattr(request, member) is None for member in CHANGEABLE) and not request.global_secondary_index_updates:
@@ -298,7 +297,7 @@ def with_index_update(writer: Writer, table: Table, request: shapes.UpdateTable,
 
 
 def update_time_to_live(request: shapes.UpdateTimeToLive, _: RequestContext) -> Write:
-    """Enable or disable the expiry of items."""
+    """Enable or disable TTL for a table."""
     name = table_name(request.table_name)
     wanted = request.time_to_live_specification
 
@@ -323,7 +322,7 @@ def update_time_to_live(request: shapes.UpdateTimeToLive, _: RequestContext) -> 
 
 
 def describe_time_to_live(request: shapes.OfTable, _: RequestContext) -> Read:
-    """Report whether items expire."""
+    """Report a table's TTL settings."""
     name = table_name(request.table_name)
 
     def work(reader: Reader) -> Answer:

@@ -41,7 +41,7 @@ def transact_write_items(request: TransactWriteItems, context: RequestContext) -
         tables = [find_table(writer, write.table) for write in writes]
         for table, write in zip(tables, writes, strict=True):
             table.check_not_empty(write.key)
-        # Invalid keys become cancellation reasons. Valid keys must be distinct.
+        # Check only the valid keys for duplicates. Invalid keys are reported below, as cancellation reasons.
         refuse_duplicates(
             (table.store_key(write.key) for table, write in zip(tables, writes, strict=True) if fits(table, write)),
             TWICE,
@@ -165,7 +165,7 @@ def store_keys_of(tables: list[Table], given: list[Item]) -> list[bytes]:
 
 
 def repeated(request: TransactWriteItems) -> Answer:
-    """Build the response to a retried token, which is billed as a read."""
+    """Build the response for a transaction retried with the same client token. The retry is billed as a read."""
     bill = Bill(request.return_consumed_capacity, transaction=True)
     for entry in request.transact_items:
         action = entry.put or entry.delete or entry.update or entry.condition_check

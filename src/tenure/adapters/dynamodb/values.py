@@ -70,7 +70,7 @@ def check_name(name: str) -> None:
 
 
 def canonicalize(value: Any, level: int = 1) -> None:
-    """Check a value that a client sent and bring it into canonical form, in place.
+    """Validate an attribute value from a client and convert it to canonical form, in place.
 
     Raises:
         ApiError: the value is not a valid attribute value.

@@ -1,4 +1,4 @@
-"""A conditional change of one item, shared by all write operations."""
+"""Conditional writes to a single item, which all item write operations are built from."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ __all__ = ["Check", "Delete", "ItemWrite", "Pending", "Put", "UpdateWithin"]
 
 @dataclass(frozen=True, slots=True)
 class ItemWrite:
-    """A change of one item.
+    """Base class for a write to one item.
 
     Attributes:
         table: the table's name.
-        key: the item, or its key.
+        key: the item's primary key or, for a `Put`, the whole item.
         condition: a predicate that the existing item must satisfy.
         return_old_on_failure: whether to include the existing item in the error if the condition fails.
     """
@@ -55,7 +55,7 @@ class ItemWrite:
         return self.decide(reader, find_table(reader, self.table), know_old=know_old)
 
     def decide(self, reader: Reader, table: Table, *, know_old: bool = True) -> Pending:
-        """Like `prepare`, for a known table. Without `know_old`, the old item is read only if needed."""
+        """Like `prepare`, but takes the table. If `know_old` is false, the old item is decoded only when needed."""
         self.check(table)
         store_key = table.store_key(self.key)
         record = reader.get(store_key)
@@ -81,7 +81,7 @@ class Pending:
     changed: Changed
 
     def carry_out(self, writer: Writer, now: float, *, expired: bool = False) -> None:
-        """Perform the write in the same transaction. `now` is the stream record's timestamp."""
+        """Apply the write, in the transaction that prepared it. `now` is the timestamp for the stream record."""
         replace(writer, self.table, self.store_key, self.record, self.changed, now, expired=expired)
 
 
@@ -133,7 +133,7 @@ class UpdateWithin(ItemWrite):
                 )
 
     def result(self, table: Table, old: Item | None) -> Item | None:
-        """Return the changed item, or a new one."""
+        """Return the updated item. A missing item is created, unless the update only removes values."""
         if old is None and not self.update.creates:
             return None
         new = self.update.applied(old, self.key)

@@ -1,1 +1,1 @@
-"""`tenure demo`, whose entry point is in `command`. It uses the other commands, but they never import it."""
+"""The `tenure demo` command. Its entry point is in `command.py`. No other command imports this package."""

@@ -69,7 +69,10 @@ class Member:
 
     @property
     def grant_left_ns(self) -> int:
-        """The time left on a follower's grant as last reported. Grants are renewed faster than reports arrive."""
+        """The time left on a follower's grant when it last reported.
+
+        Elapsed time is not subtracted, because the grant is renewed between reports.
+        """
         return self.report.get("grant_remaining_ns", 0) if self.state == "follower" else 0
 
     @property
@@ -260,7 +263,7 @@ def read_ready_line(member: Member, stream: IO[str], ready: threading.Event) -> 
     with contextlib.suppress(ValueError, OSError):
         line = stream.readline()
         if line:
-            # Use only the pid: in this line `redis` is an address, but in a report it holds counters.
+            # The startup line is not a valid status report (its `redis` field differs), so take only the pid from it.
             member.report = {"state": "follower", "lease_clock_ns": now_ns(), "pid": json.loads(line)["pid"]}
             member.heard_ns = now_ns()
     ready.set()

@@ -159,7 +159,7 @@ class Demo:
     # --------------------------------------------------------------------------------------------------- -- running
 
     def run(self) -> int:
-        """Start the members, show them, check the result and stop them. Returns the exit code."""
+        """Start the members, display their progress, stop them and check the results. Returns the exit code."""
         from tenure.cli.demo.cluster import Watch
         from tenure.cli.demo.view import read_table
 
@@ -182,7 +182,7 @@ class Demo:
         codes = self.cluster.stop()
         exit_code = self._check(scene, settled, codes, interrupted)
         if self.plain and (table := read_table(scene.latencies)):
-            click.echo("\n".join(["", *table]), err=True)  # programs parse every line of the standard output
+            click.echo("\n".join(["", *table]), err=True)  # keep standard output machine-readable
         return exit_code
 
     def _frames(self, draw: Callable[[Scene], None]) -> Iterator[None]:
@@ -229,7 +229,7 @@ class Demo:
         from tenure.cli.demo.cluster import ask
         from tenure.cli.demo.view import Failover
 
-        ask(leader)  # the remaining lease time is most accurate just before the stop
+        ask(leader)  # refresh the remaining lease time just before stopping the leader
         left_ns = leader.lease_left_ns
         stopped_ns = self.cluster.pause(leader) if how == "pause" else self.cluster.kill(leader)
         return Failover(
@@ -256,7 +256,7 @@ class Demo:
         if leadership.get("term") == term and failover.elected_ns:
             failover.first_write_ns = leadership["first_write_ns"]
             failover.first_lease_read_ns = leadership["first_lease_read_ns"]
-            # The event is timestamped when it is logged, which can be after a busy leader's first calls.
+            # The election is timestamped when it is logged, and a busy leader may already have served calls by then.
             instants = (failover.elected_ns, failover.first_write_ns, failover.first_lease_read_ns)
             failover.elected_ns = min(filter(None, instants))
 
@@ -289,7 +289,7 @@ class Demo:
                 self.cluster.resume(member)
 
     def _settle(self, draw: Callable[[Scene], None]) -> bool:
-        """Wait without load until all members have the same applied index and state. Returns whether they do."""
+        """Wait until all members have the same applied index and state. Returns False on timeout."""
         deadline = time.monotonic() + SETTLE_S
         while time.monotonic() < deadline:
             time.sleep(2 * FRAME_S)
@@ -303,7 +303,7 @@ class Demo:
     # --------------------------------------------------------------------------------------------------- --- drawing
 
     def scene(self) -> Scene:
-        """Return the current scene."""
+        """Collect the data for the next frame."""
         from tenure.cli.demo.view import Scene, totals
 
         members = list(self.cluster.members.values())

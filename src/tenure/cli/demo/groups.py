@@ -32,10 +32,10 @@ ROW = "{:>4}  {:>5}  {:<11}  {:>6}  {:>6}  {:>8}"
 
 
 class Load:
-    """Increments the counters of one group in turn, and reads each back.
+    """Generates load on one group by incrementing counters and reading them back.
 
     Attributes:
-        counts: the numbers of `calls`, `stale` reads, `unknown` outcomes and other `errors`.
+        counts: counters for successful `calls`, `stale` reads, `unknown` outcomes and other `errors`.
     """
 
     def __init__(self, store: Store, slots: range, rate: float) -> None:

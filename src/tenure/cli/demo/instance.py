@@ -46,7 +46,7 @@ class Service:
                 self.is_chief = False
 
     def report(self) -> dict[str, object]:
-        """Time a read of the flag, and return this instance's current state."""
+        """Return this instance's current state, including how long it takes to read the flag."""
         began = time.perf_counter()
         flag = self.store["flags/colour"]
         if (read_s := time.perf_counter() - began) < 1e-4:

@@ -1,8 +1,8 @@
 """`RedisClients`: the demo's Redis load, which sends commands to each member in turn and checks the replies.
 
-The load increments a counter and reads it back, on the leader and on followers. The counter never decreases, so a value
-lower than an earlier reply is a stale read. An unresponsive member is skipped for a while. A single thread keeps one
-connection per member and sends one command at a time.
+The client increments a counter and reads it back, on the leader and on followers. The counter never decreases, so a
+value lower than an earlier reply is a stale read. An unresponsive member is skipped for a while. A single thread keeps
+one connection per member and sends one command at a time.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ __all__ = ["Failover", "Scene", "Totals", "lease_bar", "legend", "plain_line", "
 
 MS = 1_000_000
 WIDE = 100  # minimum terminal width for showing explanations
-# Maximum heights of the framed view and of the failover panel. Each frame accounts for two lines.
+# The maximum heights, in lines, of the main view and the failover panel, including their borders.
 FRAMED_LINES, FAILOVER_LINES = 27, 14
 CALLS = {
     "lease_read": ("lease read", "from the leader's memory", "green"),
@@ -80,7 +80,7 @@ class Failover:
 
     @property
     def lease_end_at_most_ns(self) -> int:
-        """The latest possible expiry of the old lease, even if it was renewed just before the stop."""
+        """The latest time at which the old lease can expire, assuming a renewal just before the leader was stopped."""
         return self.stopped_ns + self.lease_duration_ns
 
     @property
@@ -94,7 +94,7 @@ class Failover:
         return self.elected_ns > self.lease_end_at_most_ns
 
     def story(self) -> list[tuple[int, str, str]]:
-        """Return the events so far as (nanoseconds since the stop, colour, description)."""
+        """Return the events so far as (nanoseconds since the leader was stopped, colour, description)."""
         action = "stopped (SIGSTOP)" if self.how == "pause" else "killed (SIGKILL)"
         events = [(0, "red", f"member {self.old}, leader of term {self.old_term}, is {action}")]
         if now_ns() >= self.lease_end_ns:
@@ -130,7 +130,7 @@ class Failover:
 
 @dataclass
 class Totals:
-    """Sums over all members since the start, restarts included."""
+    """Counters summed over all members for the whole run, including counts from before a restart."""
 
     hits: int = 0
     misses: int = 0
@@ -145,7 +145,7 @@ class Totals:
 
 @dataclass
 class Scene:
-    """Everything that the demo shows."""
+    """The data needed to draw the demo's display."""
 
     members: Sequence[Member]
     elapsed_s: float

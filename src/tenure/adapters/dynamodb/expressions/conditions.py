@@ -1,7 +1,7 @@
-"""Binds a condition tree to a request's names and values, giving a predicate on items.
+"""Turns a parsed condition into a predicate on items, substituting the request's names and values.
 
-Type errors in the request's own values are refused here, before any item is read. If an item's attribute has the
-wrong type, the test evaluates to false.
+If a value in the request has the wrong type, the request is rejected before any item is read. If an item's attribute
+has the wrong type, it compares as unequal instead of causing an error.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def ordered(value: Value) -> tuple[str, Any] | None:
 
 
 def shortened(binary: Value, other: Value) -> Value:
-    """Truncate a binary to what a comparison with `other` needs, to avoid decoding a large value for every item."""
+    """Truncate a binary value to the prefix needed to compare it with `other`, to avoid decoding all of it."""
     return {"B": binary["B"][: len(other["B"]) + 4]}
 
 
@@ -142,7 +142,7 @@ class TestBinder:
         return lambda item: found(item, resolved)
 
     def size_of(self, value: Value) -> Source:
-        """Bind `size` to a constant from the request, whose type must have a size."""
+        """Evaluate `size` for a constant in the request. Raises if `size` does not support the constant's type."""
         size = counted(value)
         if size is None:
             raise wrong_operand(self.which, "size", value)
@@ -213,7 +213,7 @@ class TestBinder:
                     self.which,
                     f"The BETWEEN operator requires same data type for lower and upper bounds; {bounds}",
                 )
-            if ordered(low) > ordered(high):  # type: ignore[operator] # both have an order
+            if ordered(low) > ordered(high):  # type: ignore[operator] # neither is None
                 raise expression_error(
                     self.which,
                     f"The BETWEEN operator requires upper bound to be greater than or equal to lower bound; {bounds}",
@@ -269,7 +269,7 @@ def written(value: Value) -> str:
 
 
 def counted(value: Value | None) -> Value | None:
-    """Compute `size`: UTF-16 code units, bytes or members; None for types without a size."""
+    """Evaluate `size`, which counts UTF-16 code units, bytes or elements. Returns None for unsupported types."""
     if value is None:
         return None
     ((kind, content),) = value.items()

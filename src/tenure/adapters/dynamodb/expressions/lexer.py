@@ -73,23 +73,23 @@ class Tokens:
 
     @property
     def next(self) -> Token:
-        """The token that is read next."""
+        """The next token, without consuming it."""
         return self.tokens[self.at]
 
     def take(self) -> Token:
-        """Read a token."""
+        """Consume and return the next token."""
         token = self.tokens[self.at]
         if token.kind != "end":
             self.at += 1
         return token
 
     def word(self) -> str:
-        """Return the next token as a case-insensitive keyword; empty if it is not a word."""
+        """Return the next token in upper case, for matching keywords, or "" if it is not a word."""
         token = self.tokens[self.at]
         return token.text.upper() if token.kind == "name" else ""
 
     def took(self, text: str) -> bool:
-        """Read the next token if it is this symbol or keyword."""
+        """Consume the next token if it matches `text`, a symbol or keyword. Returns whether it matched."""
         token = self.tokens[self.at]
         if (token.text == text and token.kind == "symbol") or (token.kind == "name" and token.text.upper() == text):
             self.at += 1
@@ -97,7 +97,7 @@ class Tokens:
         return False
 
     def expect(self, text: str) -> None:
-        """Read this symbol or keyword; anything else is a syntax error."""
+        """Consume the symbol or keyword `text`, or raise a syntax error."""
         if not self.took(text):
             self.fail()
 

@@ -26,7 +26,7 @@ KEPT = 1024  # the number of parse trees to cache for each kind of expression
 
 COMPARISONS = frozenset({"=", "<>", "<", "<=", ">", ">="})
 TESTS = {"attribute_exists": 1, "attribute_not_exists": 1, "attribute_type": 2, "begins_with": 2, "contains": 2}
-OF_PATHS = frozenset({"attribute_exists", "attribute_not_exists"})  # other functions also accept a value
+OF_PATHS = frozenset({"attribute_exists", "attribute_not_exists"})  # functions whose argument must be a path
 VALUES = {"if_not_exists": 2, "list_append": 2}
 STRENGTH = {"OR": 1, "AND": 2, "NOT": 3}
 SECTIONS = ("SET", "REMOVE", "ADD", "DELETE")
@@ -63,7 +63,7 @@ class Open(NamedTuple):
 
 
 class Parser:
-    """Reads one expression."""
+    """Parses one expression."""
 
     def __init__(self, tokens: Tokens) -> None:
         self.tokens = tokens
@@ -358,7 +358,7 @@ def is_sum(operand: Operand) -> bool:
 
 
 def join(operator: str, ready: list[Condition]) -> None:
-    """Combine an operator's operands into one tree. A chain of equal operators becomes one node."""
+    """Replace the operands on top of `ready` with a node for `operator`. Chains of AND or OR are flattened."""
     last = ready.pop()
     if operator == "NOT":
         ready.append(syntax.Not(last))

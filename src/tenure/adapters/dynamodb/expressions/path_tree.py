@@ -1,6 +1,6 @@
 """Merges paths into one tree, so that a projection or an update walks an item once.
 
-Two paths that overlap, or that treat one value as a map and as a list, are refused while the tree is built.
+Adding a path fails if it overlaps an earlier one, or if one treats a value as a map and the other as a list.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ def shown(resolved: ResolvedPath) -> str:
 
 
 def found(item: Item, resolved: ResolvedPath) -> Value | None:
-    """Return the value at a path of an item."""
+    """Return the value at the given path in `item`, or None if there is none."""
     value = item.get(resolved[0])  # type: ignore[arg-type] # a path begins with a name
     for part in resolved[1:]:
         if value is None:
@@ -90,7 +90,8 @@ def project(item: Item, branch: Branch[T]) -> Item:
     """Return the parts of an item that the paths select, preserving their nesting. Missing parts are left out."""
     chosen: Item = {}
     branches = branch.branches
-    if len(branches) > len(item) + FEW_NAMES:  # AttributesToGet can be arbitrarily long
+    # AttributesToGet can be arbitrarily long, so iterate over the item instead if that is much shorter.
+    if len(branches) > len(item) + FEW_NAMES:
         branches = {name: branches[name] for name in item if name in branches}
     for name, inner in branches.items():
         value = item.get(name)  # type: ignore[arg-type]
@@ -101,7 +102,7 @@ def project(item: Item, branch: Branch[T]) -> Item:
 
 
 def part_of(value: Value, branch: Branch[T]) -> Value | None:
-    """Project one value. Selected list elements are compacted."""
+    """Apply a projection to one value. Elements selected from a list keep their order, without gaps."""
     if branch.leaf is not None:
         return value
     if "M" in value:

@@ -1,4 +1,4 @@
-"""AWS's case-insensitive list of words that cannot be bare attribute names, including its misspellings."""
+"""DynamoDB's case-insensitive reserved words, which cannot be bare attribute names. The misspellings come from AWS."""
 
 __all__ = ["RESERVED"]
 

@@ -1,4 +1,4 @@
-"""A request's expression attribute names and values. Each must be both defined and used."""
+"""Resolves a request's expression attribute names and values, and rejects any that are undefined or unused."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Substitutions:
     """ExpressionAttributeNames and ExpressionAttributeValues of one request."""
 
     def __init__(self, names: dict[str, str] | None, values: dict[str, Any] | None) -> None:
-        """Validate the names and values, and bring the values into canonical form."""
+        """Validate the names and values, and convert the values to canonical form."""
         self.names = names or {}
         self.values: dict[str, Value] = values or {}
         self.used: set[str] = set()
@@ -58,7 +58,7 @@ class Substitutions:
         return tuple([self.name(which, part) if isinstance(part, Alias) else part for part in path.parts])
 
     def name(self, which: str, alias: Alias) -> str:
-        """Return the attribute's name that `alias` stands for."""
+        """Return the attribute name that `alias` stands for."""
         name = self.names.get(alias)
         if name is None:
             raise expression_error(

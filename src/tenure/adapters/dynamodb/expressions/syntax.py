@@ -76,7 +76,7 @@ Condition: TypeAlias = Test | Not | All | Any
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """One action of an update: its section, its path and its operand."""
+    """One action in an update expression. `section` is SET, REMOVE, ADD or DELETE."""
 
     section: str
     path: Path

@@ -1,7 +1,7 @@
 """Binds update expressions to a request's names and values, and applies them to items.
 
-Operands and list indexes refer to the old item. The new item is built in one walk over the changed paths, which copies
-what it visits and shares the rest.
+Operands and list indexes refer to the item as it was before the update. The new item is built in one pass. Maps and
+lists along the changed paths are copied, and everything else is shared with the old item.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 __all__ = ["ATTRIBUTE_UPDATES", "Change", "Update", "bind", "item_too_large", "wrong_type"]
 
-# Computes a path's new value from the old item and the current value. None removes it.
+# Computes a path's new value from the old item and the current value. Returns None to remove the value.
 Maker: TypeAlias = Callable[[Item, Value | None], Value | None]
 
 SETS = frozenset({"SS", "NS", "BS"})
@@ -34,7 +34,7 @@ ATTRIBUTE_UPDATES = "AttributeUpdates"  # the legacy parameter that UpdateExpres
 
 
 class Change(NamedTuple):
-    """The change at one path."""
+    """A change to the value at one document path."""
 
     section: str
     make: Maker
@@ -43,8 +43,8 @@ class Change(NamedTuple):
 class Allowance:
     """The remaining size budget for one update's new values.
 
-    Every change could copy the same large value, so an item that is only measured at the end could be hundreds of times
-    over the limit.
+    Each change in an update could copy the same large value. If the size were checked only at the end, the item could
+    first grow to hundreds of times the limit.
     """
 
     def __init__(self) -> None:
@@ -64,10 +64,10 @@ class Allowance:
 
 
 class Update:
-    """All changes of a request."""
+    """The set of changes that a request makes to an item."""
 
     def __init__(self, which: str, changes: Iterable[tuple[ResolvedPath, Change]]) -> None:
-        """Combine the changes of the expression `which`.
+        """Combine the changes. `which` names the request parameter in error messages.
 
         Raises:
             ApiError: two changes have the same path, or one path contains the other.
@@ -115,7 +115,7 @@ def changed(content: dict[str, Value], branch: Branch[Change], old: Item) -> dic
 
 
 def renewed(value: Value | None, branch: Branch[Change], old: Item) -> Value | None:
-    """Return the value that replaces `value`."""
+    """Return `value` with the changes in `branch` applied, or None if they remove it."""
     if branch.leaf is not None:
         return branch.leaf.make(old, value)
     if value is None:
