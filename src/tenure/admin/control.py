@@ -196,7 +196,7 @@ class MemberControl:
     @contextlib.contextmanager
     def _slot(self) -> Iterator[None]:
         if not self._slots.acquire(blocking=False):
-            raise Overloaded("too many operations are in progress", limit="admin_operations")
+            raise Overloaded("too many admin operations are in progress: try again later", limit="admin_operations")
         try:
             yield
         finally:

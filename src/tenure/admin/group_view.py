@@ -32,7 +32,7 @@ TIMEOUT_S = 2.0
 STALE_S = 5.0
 SUCCESSIONS = ("leader_lost", "handed_over")  # lapse causes that are recorded by the new leader
 WITH_NAMES = ("problems", "schedules")
-NO_ADDRESS = "Its admin address is not known here. See its own page for its metrics."
+NO_ADDRESS = "Its admin address is not known. Open that member's own admin page to see its metrics."
 
 
 class RemoteReport:

@@ -48,7 +48,7 @@ def leaderless_notices(groups: Sequence[GroupEngine]) -> tuple[Notice, ...]:
         return ()
     own, listed = groups[0].member_id, ", ".join(numbers[:NAMED_GROUPS]) + (", ..." if numbers[NAMED_GROUPS:] else "")
     message = (
-        f"member {own} knows no leader in {len(numbers)} of its {len(groups)} groups ({listed}), so calls on their "
+        f"member {own} has no leader in {len(numbers)} of its {len(groups)} groups ({listed}), so calls on their "
         "keys are blocked; if this persists, start the missing members, or check the network"
     )
     return (Notice("groups_without_leader", (own,), message),)

@@ -103,9 +103,9 @@ class Page:
         if self._has_token or (is_local_request(headers, self._name) if self._on_loopback else not shows_data):
             return
         raise HttpRefusal(
-            "This member has no admin token, so it serves this request only if it listens on a loopback address and "
-            "you reach it as localhost or by that address, without a proxy. For remote access, configure an "
-            "admin_token or an admin_token_file.",
+            "This member has no admin token, so this request is only allowed locally. The member must listen on a "
+            "loopback address, and you must connect to localhost or that address without a proxy. For remote access, "
+            "configure an admin_token or an admin_token_file.",
             http_code="forbidden",
         )
 
@@ -117,7 +117,8 @@ class Page:
             raise HttpRefusal(f"there is no {path}", http_code="not_found")
         if not self._has_token:
             raise HttpRefusal(
-                "A change needs an admin token, but none is configured for this endpoint.", http_code="forbidden"
+                "Making changes requires an admin token, but none is configured for this endpoint.",
+                http_code="forbidden",
             )
         return CHANGES[path](self._stores(), request, client)
 

@@ -24,14 +24,14 @@ REMEDIES = {
 LAPSE_REASONS = {
     "no_quorum": "A majority of the members did not answer in time. Check them and the network.",
     "paused": "The member did not run in time to renew the lease: it was suspended, swapped out or overloaded.",
-    "clock": "Another member's clock ran at a different speed, so its promises did not count. Check the clocks.",
+    "clock": "Another member's clock ran at a different speed, so its lease promises were ignored. Check the clocks.",
     "failed": "The member stopped. Its log says why.",
     "state_machine": "The state machine raised an exception and had to be restored.",
     "disk": "The member's disk stalled, so it gave up leadership.",
     "transfer": "The member handed leadership over.",
     "newer_term": "The member learnt of a newer election.",
     "stepped_down": "The member gave up leadership.",
-    "membership": "The voters of the group changed.",
+    "membership": "The group's voting members changed.",
     "leader_lost": "The leader stopped responding: it crashed, was paused or was cut off. Another member was elected.",
     "handed_over": "The leader handed leadership over, which happens on shutdown or on request.",
 }

@@ -411,7 +411,7 @@ class AdminHandler(BaseHTTPRequestHandler):
         """Read the request body. Call this before sending an error, or a client that is still sending may miss it."""
         length = self.headers.get("Content-Length", "")
         if self.headers.get("Transfer-Encoding") is not None or not (length.isascii() and length.isdigit()):
-            raise wire.HttpRefusal("Content-Length is needed", http_code="length_required")
+            raise wire.HttpRefusal("a valid Content-Length header is required", http_code="length_required")
         if len(length) > 12 or int(length) > wire.MAX_BODY_BYTES:
             raise TooLarge("the body is too large", size_bytes=int(length[:12]), limit_bytes=wire.MAX_BODY_BYTES)
         body = self.rfile.read(int(length))
@@ -443,7 +443,9 @@ class AdminHandler(BaseHTTPRequestHandler):
             return
         scheme, _, presented = self.headers.get("Authorization", "").partition(" ")
         if scheme.lower() != "bearer" or not hmac.compare_digest(presented.strip().encode(errors="replace"), expected):
-            raise Unauthorized("a bearer token is needed: Authorization: Bearer ...")
+            raise Unauthorized(
+                "the admin token is missing or incorrect. Send it as a bearer token in the Authorization header"
+            )
 
     def _answer_error(self, error: TenureError) -> None:
         control = self.server.control

@@ -182,7 +182,7 @@ def id_of(request: Mapping[str, Any], field: str) -> int:
     """Return a field of the request, validated as a member id."""
     value = request.get(field)
     if isinstance(value, bool) or not isinstance(value, int) or not 0 < value < 1 << 64:
-        raise InvalidArgument(f"{field}: {value!r} is not a member id: expected a positive integer", field=field)
+        raise InvalidArgument(f"{field}: {value!r} is not a member id (expected a positive integer)", field=field)
     return value
 
 
@@ -233,7 +233,7 @@ def change_of(request: Mapping[str, Any]) -> MemberChange:
     if change in (Change.ADD_LEARNER, Change.ADD_VOTER):
         return MemberChange(change, id, address_of(request, "address"))
     if request.get("address") is not None:
-        raise InvalidArgument(f"address: is only allowed when a member is added, not for {change}", field="address")
+        raise InvalidArgument(f"address: only allowed when adding a member, not for {change}", field="address")
     return MemberChange(change, id)
 
 

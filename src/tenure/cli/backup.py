@@ -225,7 +225,10 @@ def restore_empty(
     if as_json:
         echo_json(facts)
     else:
-        line = "founded {directory} after version {after}: member {member} of cluster {cluster}, members {members}"
+        line = (
+            "created an empty store in {directory}, continuing after version {after}: "
+            "member {member} of cluster {cluster}, members {members}"
+        )
         click.echo(line.format_map(facts))
 
 

@@ -114,7 +114,7 @@ def bench(
     if len(chosen) + leases > 1:
         raise click.UsageError("specify only one of --leases, --redis-types, --groups and --etcd")
     if leases and busy_poll is not None:
-        raise click.UsageError("--leases measures members with the default settings: leave out --busy-poll")
+        raise click.UsageError("--leases always uses the default settings: leave out --busy-poll")
     if leases:
         findings = compare_leases(console, directory, json_file, plot_directory, short=short, goals=goals or strict)
     else:

@@ -61,7 +61,7 @@ def check_history(file: str, max_steps: int, max_bytes: int) -> None:
     except KeyboardInterrupt:
         leave("tenure: interrupted", EXIT_INTERRUPTED)
     except Exception:  # noqa: BLE001 - a crash must not be mistaken for a result of the check
-        leave(f"{traceback.format_exc()}tenure: internal error, no verdict", EXIT_INTERNAL)
+        leave(f"{traceback.format_exc()}tenure: internal error, so the check reached no verdict", EXIT_INTERNAL)
     if not report.operations:
         leave(f"tenure: {file} has no operations: there is nothing to check", EXIT_BAD_INPUT)
     try:

@@ -246,8 +246,10 @@ def ask_for_invitation(contacts: Sequence[str], own: Settings, *, fresh: bool) -
         if saved is None:
             if isinstance(error, TenureError):
                 raise
-            raise Refused(f"no member sent an invitation: {error}") from error
-        logger.warning("no member sent an invitation (%s): using the one saved in %s", error, own.directory)
+            raise Refused(f"could not fetch the cluster's configuration from any member: {error}") from error
+        logger.warning(
+            "could not fetch the cluster's configuration (%s): using the one saved in %s", error, own.directory
+        )
         return saved
 
 
@@ -265,7 +267,7 @@ def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> Non
             if invitation.roster.share is None:  # with several groups, omitting --join does not work after a recovery
                 remedy += ". Alternatively, list all members in its settings and start it without --join"
             raise AlreadyMember(
-                f"member {id} founded the cluster alone, "
+                f"member {id} was the cluster's only initial voter, "
                 "so --join with an empty directory would create a second cluster. "
                 f"{remedy}",
                 id=id,
@@ -344,7 +346,7 @@ class Joiner:
         last_error: Exception | None = None
         while True:
             if self._stopping.is_set():
-                raise Refused("stopped while joining")
+                raise Refused("the member was stopped while joining the cluster")
             if time.monotonic() > self._deadline:
                 raise Timeout(f"the member was not {name} in time") from last_error
             try:

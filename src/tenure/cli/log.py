@@ -92,7 +92,8 @@ class CheckResult:
 def log() -> None:
     """Check or print the log and the snapshots of a member that is not running.
 
-    Exit code 0: intact. 1: the last write is incomplete; the next start removes it. 3: damaged. 4: not decided.
+    The exit code is 0 if the directory is intact, 1 if the last write is incomplete (it is removed at the next
+    startup), 3 if the directory is damaged, and 4 if it could not be checked.
     """
 
 
@@ -340,7 +341,7 @@ def other_errors_exit_undecided(directory: str) -> Iterator[None]:
         warn("interrupted")
         sys.exit(Exit.INTERRUPTED)
     except Exception:  # noqa: BLE001 - the check itself has failed
-        warn(f"{traceback.format_exc()}internal error, no verdict")
+        warn(f"{traceback.format_exc()}internal error, so the check reached no verdict")
         sys.exit(Exit.INTERNAL)
 
 

@@ -113,7 +113,7 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
         own_address = address or recovery.lone_address(directory, member_id)
         if own_address is None:
             raise click.UsageError(
-                f"--address is required, because {directory} does not record the address of a single-member cluster"
+                f"--address is required: the old cluster had several members, or {directory} does not record an address"
             )
         if not confirmed and not recovery.pending(directory):
             survivor = recovery.survey(directory, member_id)

@@ -33,11 +33,12 @@ def check_start(settings: Settings, *, exercise: bool) -> None:
         return
     if exercise:
         raise refuse(
-            "exercise", "the test load would write other groups' keys: generate load with `tenure.connect` instead"
+            "exercise", "the built-in test load does not support several groups. Generate load with `tenure.connect`"
         )
     if settings.layout.is_recovered and settings.roster is None and is_fresh(settings.directory):
         raise refuse(
-            "cluster", "a UUID does not say which group this is, so a member with an empty directory needs --join"
+            "cluster",
+            "a UUID refers to an existing, recovered cluster, so a member with an empty directory needs --join",
         )
 
 

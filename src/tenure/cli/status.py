@@ -103,7 +103,7 @@ def status(
         url, arguments = arguments[0], ()
     typed = (*arguments, *(addresses if is_admin_typed() else ()))
     if typed and url is not None:
-        raise click.UsageError("Specify either admin addresses, or a settings file or URL.")
+        raise click.UsageError("Specify either admin addresses or a store location (a settings file or URL), not both.")
     if not typed and names_postgresql(os.environ.get("TENURE_URL", "") if url is None else url):
         from tenure.cli.postgresql import database_url, show_status
 

@@ -90,7 +90,7 @@ def conflict_lines(reports: Reports) -> Iterator[str]:
         if len(clusters) > 1:
             listed = "; ".join(map(members_named, clusters.values()))
             yield (
-                f"{len(clusters)} clusters answer for group {group} ({listed}): "
+                f"{len(clusters)} clusters claim to be group {group} ({listed}): "
                 "stop the members of all but one cluster, and "
                 "wipe their directories"
             )

@@ -185,7 +185,7 @@ def test_what_no_single_member_can_report_is_refused(sharded):
     with LocalCluster(1, config=STABLE) as other:
         apart = ShardedCoordinator([sharded.groups[0], Coordinator(other.engines[1])])
         for take in (tenure.admin.serve, Collector):
-            with pytest.raises(InvalidArgument, match="must contain all groups of one engine"):
+            with pytest.raises(InvalidArgument, match="expected all groups of a single engine"):
                 take(apart)
         with pytest.raises(InvalidArgument, match="wrap an engine in a Coordinator"):
             tenure.admin.serve(other.engines[1])

@@ -289,5 +289,5 @@ def test_a_host_without_an_invitation_exits_with_2(tmp_path):
     hosts = Hosts(tmp_path)
     done = tenure("serve", *hosts.join_flags(4))
     assert done.returncode == 2
-    assert "no member sent an invitation" in done.stderr
+    assert "could not fetch the cluster's configuration" in done.stderr
     assert not (tmp_path / "4").exists()

@@ -220,4 +220,4 @@ def test_g13_the_map_keeps_one_of_two_unrelated_clusters_and_status_fails(tmp_pa
         shop.arguments[3][0] = shop.arguments[1][0]
         shop.start_all([2, 3])
         shown = run("status", shop.address(1, "admin"), shop.address(2, "admin"), *LONGEST, exit_code=1)
-        assert "2 clusters answer for group 0 (member 1; member 2)" in shown
+        assert "2 clusters claim to be group 0 (member 1; member 2)" in shown

@@ -119,7 +119,7 @@ def test_a_file_gives_addresses_and_the_token(endpoint, tmp_path, command):
         ("transfer-leader", "--admin to select the member that should give up leadership"),
         ("transfer-leader --url {file}", "--admin to select the member that should give up leadership"),
         ("members list --url {file} --admin 127.0.0.1:1", "either --admin or --url"),
-        ("status --url {file} 127.0.0.1:1", "either admin addresses, or a settings file"),
+        ("status --url {file} 127.0.0.1:1", "either admin addresses or a store location"),
         ("members list --url {folder}", "--url is not a settings file"),
         ("members list --url {folder}/missing.toml", "cannot read"),
         ("status --url {bare}", "has an `admin` address"),

@@ -29,7 +29,7 @@ def __getattr__(name: str) -> Any:
         from tenure.adapters.dynamodb import asgi, server
     except ModuleNotFoundError as error:
         if error.name in {"httptools", "msgspec"}:
-            remedy = "DynamoDB clients need the extra `dynamodb`: pip install httptools msgspec uvloop"
+            remedy = "serving the DynamoDB API requires the extra `dynamodb`: pip install httptools msgspec uvloop"
             raise ModuleNotFoundError(f"{error}; {remedy}", name=error.name) from error
         raise
     return asgi.Application if name == "Application" else getattr(server, name)

@@ -29,7 +29,7 @@ JSON = b"application/x-amz-json-1.0"
 EXPOSED = b"x-amzn-RequestId,x-amzn-ErrorType,x-amz-request-id,x-amz-id-2,x-amzn-ErrorMessage,x-amz-crc32,Date"
 MAX_AGE_S = b"172800"
 UNHEALTHY = (
-    b"unhealthy: this member knows no leader, takes no part in its group, is still catching up, or is stuck; "
+    b"unhealthy: this member has no leader, is not participating in its group, is still catching up, or is stuck; "
     b"see `tenure status`"
 )
 PAGES = "Requests from web pages are only accepted if access keys are configured"

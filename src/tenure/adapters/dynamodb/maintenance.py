@@ -79,9 +79,9 @@ class Maintenance:
             try:
                 busy = await self.round()
             except TenureError as error:
-                logger.debug("upkeep postponed: %s", error)
+                logger.debug("background maintenance postponed: %s", error)
             except Exception:
-                logger.exception("upkeep failed")
+                logger.exception("background maintenance failed")
             await asyncio.sleep(SHORT_PAUSE_S if busy else PAUSE_S)
 
     async def round(self) -> bool:
@@ -101,12 +101,12 @@ class Maintenance:
         try:
             outcome = await self.space.write(task)
         except StoreFull as error:
-            logger.debug("upkeep postponed: %s", error)
+            logger.debug("background maintenance postponed: %s", error)
             return False
         except Exception as error:
             if isinstance(error, TenureError) and not isinstance(error, InvalidArgument):
                 raise  # the remaining tasks would fail too
-            logger.exception("upkeep failed")
+            logger.exception("background maintenance failed")
             return False
         if then is not None:
             then(outcome)

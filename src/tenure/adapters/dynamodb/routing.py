@@ -37,8 +37,8 @@ MARK = b"x-tenure-group"
 OF_THE_CONNECTION = frozenset((b"connection", b"content-length", b"expect", b"transfer-encoding", b"upgrade"))
 PAGE = 100  # default page size for listings
 SEVERAL_PREFIXES = (
-    "This store has several groups, so all tables of a transaction or a batch need the same name up to the first dot, "
-    "such as shop.orders and shop.carts. Give them a common prefix, or send separate batches"
+    "This store has several groups, so all tables in a transaction or batch must have the same name up to the first "
+    "dot, such as shop.orders and shop.carts. Give them a common prefix, or send separate batches"
 )
 REPLACED = (
     "`tenure recover` has replaced this member's cluster: use another member, stop this one, and wipe its directory"

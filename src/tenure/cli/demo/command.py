@@ -111,7 +111,7 @@ def demo(
         raise click.BadParameter(f"a fail-over needs at least {SHORTEST_WITH_FAILURE_S:.0f} s", param_hint="--seconds")
     if url is not None:
         if directory is not None:
-            raise click.UsageError("Specify either --dir or --url.")
+            raise click.UsageError("Specify either --dir or --url, not both.")
         if groups > 1:
             raise click.UsageError("A store in PostgreSQL has only one group: specify either --groups or --url.")
         show_postgresql(url, seconds, rate, kills_chief=fail_leader)

@@ -119,7 +119,7 @@ class GroupsDemo:
                 self._failed, back_at = leader, second + BACK_AFTER_S
                 (self._cluster.pause if how == "pause" else self._cluster.kill)(leader)
                 click.echo(
-                    f"Member {leader.id}, the leader of group 0, is {'stopped' if how == 'pause' else 'killed'}."
+                    f"Member {leader.id}, the leader of group 0, was {'stopped' if how == 'pause' else 'killed'}."
                 )
             elif self._failed is not None and back_at is not None and second >= back_at:
                 self._has_successor, back_at = True, None

@@ -61,7 +61,7 @@ class Instance:
             if line := self._lines.get(timeout=TIMEOUT_S):
                 self.report = json.loads(line)
                 return
-        raise TenureError(f"instance {self.number} has stopped answering: see its error above")
+        raise TenureError(f"instance {self.number} has stopped responding: see its error above")
 
     def kill(self) -> None:
         """Kill the process."""
