@@ -79,7 +79,7 @@ def lease_duration_ns_of(engine: Engine) -> int:
 def lease_read_of(engine: LeaseReader) -> LeaseRead:
     """Return the engine's `lease_read`, wrapped if necessary so that `timeout` can be passed positionally."""
     method: Any = engine.lease_read
-    with contextlib.suppress(TypeError, ValueError):  # a compiled function need not have a signature
+    with contextlib.suppress(TypeError, ValueError):  # a compiled function may have no signature
         if (
             isinstance(getattr(method, "__self__", None), FencedRead)
             or "timeout" in inspect.signature(method).bind(1).arguments
@@ -87,14 +87,14 @@ def lease_read_of(engine: LeaseReader) -> LeaseRead:
             return cast("LeaseRead", method)
 
     def lease_read(timeout: Duration | None = None) -> int:
-        """Prepare a linearizable read using the engine's lease or else a quorum. Returns the applied index."""
+        """Prepare a linearizable read using the lease, falling back to a quorum. Returns the applied index."""
         return engine.lease_read(timeout=None if timeout is None else timeout_seconds(timeout))
 
     return lease_read
 
 
 def can_deduplicate(engine: Engine) -> bool:
-    """Whether the engine can resend a request with deduplication. tenure's own can, and wrappers may."""
+    """Whether the engine can resend a request without applying it twice, as the built-in engines can."""
     try:
         inspect.signature(engine.propose).bind(b"", once=True)
     except TypeError:
@@ -103,7 +103,7 @@ def can_deduplicate(engine: Engine) -> bool:
 
 
 def compiled_fence_of(engine: Engine) -> Fence | None:
-    """Return the `Fence` behind `try_lease_read`, or None. An engine that wraps the method must not be bypassed."""
+    """Return the compiled `Fence` that implements `try_lease_read`, or None if there is none or it is wrapped."""
     owner = getattr(engine.try_lease_read, "__self__", None) if isinstance(engine, LeaseReader) else None
     return owner if isinstance(owner, Fence) else None
 

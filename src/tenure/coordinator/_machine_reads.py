@@ -1,9 +1,10 @@
 """`MachineReads`: the slow paths of `Coordinator.read` and `Replicated.wait_for`, in blocking and asyncio versions.
 
-    get an index from the fence -> lock a consistent state at or after that index -> call the function
+A read first obtains an index from the lease check or from a quorum. It then locks the state machine in a consistent
+state at or after that index, and calls the function. Any such state is recent enough, so the index remains valid if the
+reader has to wait for a command or a rollback.
 
-Any state at or after that index is recent enough, so a reader that has to wait for a command or a rollback need not
-repeat the fence. `MachineReads` holds no reference to its coordinator, so that an unreferenced engine gets closed.
+`MachineReads` holds no reference to its coordinator, so that an unreferenced engine gets closed.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ class MachineReads:
         result: T = self._try_call(function, index)
         try:
             while result is BUSY:
-                if self._machine.has_stopped():  # the engine's error names the cause
+                if self._machine.has_stopped():  # let the engine raise an error that says why it stopped
                     self._engine.linearizable_read(timeout=self._left_s(deadline_s))
                 self._machine.wait(index, began_s, self._left_s(deadline_s))
                 result = self._try_call(function, index)
@@ -125,7 +126,7 @@ class MachineReads:
         """Return the time left to wait for a change. Raises on timeout, or if the member is closed or has stopped."""
         if self._is_closed:
             raise Closed("the member was closed before the function returned a true result")
-        if self._machine.has_stopped():  # the engine immediately raises an error that names the cause
+        if self._machine.has_stopped():  # let the engine raise an error that says why it stopped
             self._engine.linearizable_read()
         if (left_s := deadline_s - now_s()) <= 0:
             raise Timeout("the function given to wait_for returned no true result in time")
@@ -148,10 +149,10 @@ class MachineReads:
         return self._machine.call_timeout_s if timeout is None else as_seconds("timeout", timeout)
 
     def _local_index(self, max_age: Duration | None) -> int | None:
-        """Return an index that satisfies the read without a quorum, or None."""
+        """Return an index to read at, or None if the read has to be confirmed by a quorum."""
         if self._is_closed:
             raise Closed("the coordinator is closed")
-        if self._machine.is_changing_it():  # without a lease, the fence would wait for the calling command
+        if self._machine.is_changing_it():  # called from a command, where a quorum read would deadlock
             raise read_by_the_machine()
         limit_s = 0.0 if max_age is None else max_age_s(max_age)
         index = self._try_local_read()
@@ -174,8 +175,8 @@ class MachineReads:
 def read_by_the_machine() -> InvalidArgument:
     """Log and return the error for a `read` from inside the state machine.
 
-    The error must be a `Refused` to replay logs from earlier releases. That causes no rollback, which would otherwise
-    report the problem, so it is logged here.
+    The error must be a subclass of `Refused`, so that logs written by earlier releases replay the same way. A refusal
+    does not trigger a rollback, which is what normally reports a failed command, so the error is logged here.
     """
     message = "read cannot be called by the state machine itself; look at its attributes instead"
     logger.error(

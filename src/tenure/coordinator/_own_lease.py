@@ -35,7 +35,7 @@ NOT_LEADING = -1
 
 
 class Observation(NamedTuple):
-    """A term in which the member was the leader with no transfer started, and the number of losses reported by then."""
+    """A term in which this member was the leader and had not begun a transfer, with the loss count at that time."""
 
     term: int
     losses: int
@@ -126,14 +126,15 @@ class OwnLease:
         return status.term if status.state is State.LEADER else NOT_LEADING
 
     def _term_without_loss(self) -> int:
-        """Like `_leading_term`, but return `NOT_LEADING` if a reported loss may belong to that term.
+        """Like `_leading_term`, but return `NOT_LEADING` if a loss of leadership may have been reported in that term.
 
-        Losses can only be counted: the callback is not given the term, and must not ask the engine, which may be
-        holding a lock.
+        This has to be inferred from the number of losses. The loss callback is not told the term, and cannot query the
+        engine for it, because the engine may be holding a lock.
         """
         before, losses = self._observed, self._losses
         term = self._leading_term()
-        explained = 1 if before.term not in {NOT_LEADING, term} else 0  # the earlier term explains one loss
+        # If this member was the leader in an earlier term, the end of that term accounts for one loss.
+        explained = 1 if before.term not in {NOT_LEADING, term} else 0
         if term != NOT_LEADING and losses > before.losses + explained:
             return NOT_LEADING
         self._observed = Observation(term, losses)

@@ -23,7 +23,7 @@ IDENTITY = {"cluster", "member_id"}  # these never change for a data directory
 class MemberArguments:
     """The arguments of `tenure.open`; omitted ones are None.
 
-    The last three can only be set in a settings file or an environment variable.
+    The last three fields can only be set in a settings file or through environment variables.
     """
 
     cluster: str | uuid.UUID | None = None
@@ -41,7 +41,7 @@ class MemberArguments:
     admin_listen: str | None = None
 
     def plain(self) -> dict[str, Any]:
-        """Return the arguments that were given, as data that means the same in any process and working directory."""
+        """Return the arguments that are set, as built-in types and absolute paths that another process can use."""
         given = {name: plain_value(value) for name, value in vars(self).items() if value is not None}
         if self.cluster is not None and not isinstance(self.cluster, str):
             given["cluster"] = str(cluster_uuid(self.cluster))
@@ -71,7 +71,7 @@ def plain_value(value: object) -> object:
         return {plain_value(name): plain_value(item) for name, item in value.items()}
     if isinstance(value, tuple):
         return list(value)
-    if isinstance(value, str):  # other processes may not have the subclass, such as an enum
+    if isinstance(value, str):  # convert subclasses such as enums, which other processes may be unable to import
         return str.__str__(value)
     if isinstance(value, float):
         return float(value)

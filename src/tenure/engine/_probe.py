@@ -1,7 +1,8 @@
-"""Asks the configured peers whether they have already founded their group.
+"""Checks whether the configured peers have already formed a group.
 
-The member itself must not ask: the leader would replace a voter that appears without its data. So a temporary host
-dials them under an id that no group has. They refuse it, and each refusal says whether its sender has a group.
+The check cannot use the member's real id, because the leader would replace a voter that connects without its data.
+Instead, a temporary host connects with an id that no group uses. Each peer rejects the connection, and the rejection
+says whether that peer belongs to a group.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class Probe(contextlib.ExitStack):
     """A temporary host that keeps dialling the peers until it is closed."""
 
     def __init__(self, given: MemberArguments, spare: str) -> None:
-        """Start probing. Files go to `spare` if no temporary directory is writable, as in a read-only container."""
+        """Start probing. `spare` is used if there is no writable temporary directory, as in a read-only container."""
         super().__init__()
         members = dict(given.members or {})
         self._others = members.keys() - {given.member_id or 1}
@@ -57,7 +58,7 @@ class Probe(contextlib.ExitStack):
             self.push(stack.pop_all())
 
     def sees_group(self) -> bool:
-        """Whether a member has just answered that it belongs to a founded group."""
+        """Whether a peer has recently replied that it belongs to an existing group."""
         return any(notice.code == "outside" for notice in self._stranger.status().notices)
 
     def await_answers(self) -> bool:

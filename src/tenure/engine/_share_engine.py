@@ -14,7 +14,7 @@ __all__ = ["ShareEngine"]
 
 
 class ShareEngine(NativeEngine):
-    """An engine that records its share on disk, and redirects Redis clients for other groups' keys."""
+    """An engine that records on disk which part of the store it holds, and redirects Redis requests for other keys."""
 
     def __init__(self, machine: KeyValueMachine, share: Share, first_map: bytes, **arguments: Any) -> None:
         """`first_map` is the initial value for `set_map`. `arguments` go to `NativeEngine` and must include `redis`."""
@@ -27,6 +27,6 @@ class ShareEngine(NativeEngine):
         return self._redis.front.identity
 
     def set_map(self, encoded: bytes) -> None:
-        """Publish the groups' addresses, from `cluster_replies.encoded_map`, to Redis clients. Thread-safe."""
+        """Set the group addresses that Redis clients see, as encoded by `cluster_replies.encoded_map`. Thread-safe."""
         assert self._redis.front is not None
         self._redis.front.set_map(encoded)

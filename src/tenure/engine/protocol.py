@@ -1,9 +1,9 @@
 """The protocols that an engine implements, and the value types that they use.
 
-An `Engine` replicates commands. `LeaseProvider` is an optional capability, which a coordinator looks for with
-`isinstance`; an engine without it, or with a duration of zero, still works: reads then ask a quorum.
-`LeaseReader` is for engines that keep the lease themselves and offer its check as one compiled call. `Members` is for
-engines whose group can change while it runs.
+An `Engine` replicates commands. `LeaseProvider` is an optional capability that a coordinator detects with `isinstance`.
+If an engine lacks it, or reports a lease duration of zero, every read is confirmed with a quorum instead. `LeaseReader`
+is for engines that manage the lease themselves and can check it in a single compiled call. `Members` is for engines
+whose membership can change at run time.
 
 Timeouts are in seconds. None means the engine's default, and `math.inf` means no limit.
 """
@@ -40,7 +40,7 @@ __all__ = [
 
 
 class State(enum.StrEnum):
-    """A member's Raft role, or why it has none."""
+    """A member's Raft role, or whether it has failed or been closed."""
 
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"
@@ -97,12 +97,12 @@ class MemberInfo:
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """A group's membership: the configuration that a member has applied, with addresses.
+    """A group's members and their addresses, according to the configuration that the queried member has applied.
 
     Attributes:
         index: the log entry that created this configuration; 0 for the initial one.
-        voters: the voting members; while `joint`, those of the incoming half.
-        outgoing: while `joint`, the voters of the outgoing half. A majority of them must agree too.
+        voters: the voting members. In a joint configuration, these are the new voters.
+        outgoing: in a joint configuration, the old voters. Decisions also need a majority of them.
         learners: the members that replicate the log without voting.
         learners_next: outgoing voters that become learners when the joint configuration ends.
         auto_leave: whether the joint configuration ends automatically.
@@ -194,19 +194,19 @@ class Status:
 
     Attributes:
         member_id: this member's id.
-        state: its role, or whether it has failed.
-        term: its current Raft term.
-        leader: the id of the presumed leader; None if none is known.
+        state: the member's role, or whether it has failed.
+        term: the current Raft term.
+        leader: the id of the current leader as far as this member knows, or None.
         leader_address: the leader's peer address, if known.
-        commit_index: the last log entry that it knows to be committed.
-        applied_index: the last log entry that it has applied.
-        first_index: the first entry that its log still has.
-        last_index: the last entry of its log.
-        lease_remaining_ns: the time left on its lease, or 0 if it has none.
-        failure: why it is in state `failed`; otherwise None.
+        commit_index: the index of the last entry known to be committed.
+        applied_index: the index of the last applied entry.
+        first_index: the index of the oldest entry still in the log.
+        last_index: the index of the newest entry in the log.
+        lease_remaining_ns: the time left on the member's lease, or 0 if it has none.
+        failure: the reason why the member failed, or None if it has not.
         counters: the engine's other metrics, by name.
-        notices: its current problems.
-        grant_remaining_ns: how long a follower may still read from its own memory.
+        notices: the member's current problems.
+        grant_remaining_ns: how much longer a follower may serve reads locally.
     """
 
     member_id: int
@@ -241,7 +241,7 @@ class Engine(Protocol):
 
     @property
     def leader(self) -> int | None:
-        """The id of the presumed leader. This is only a hint."""
+        """The id of the current leader, as far as this member knows. This is only a hint."""
         ...
 
     def propose(self, data: bytes, *, timeout: float | None = None) -> ProposalResult:
@@ -268,7 +268,7 @@ class Engine(Protocol):
             timeout: seconds to wait, or None for the engine's default.
 
         Raises:
-            Timeout: no quorum confirmed in time.
+            Timeout: no quorum confirmed the read in time.
         """
         ...
 
@@ -295,7 +295,7 @@ class Engine(Protocol):
             NotLeader: this member is not the leader.
             InvalidArgument: the target cannot become the leader.
             ProposalRefused: the target did not take over, or another transfer was in progress.
-            Timeout: no member has taken over in time, as far as this member knows.
+            Timeout: this member did not learn of a new leader in time.
         """
         ...
 
@@ -312,7 +312,7 @@ class Engine(Protocol):
 
         Args:
             graceful: whether to transfer leadership and let accepted calls finish first.
-            timeout: seconds until the stop is forced, or None for the engine's default.
+            timeout: seconds to wait before forcing the shutdown, or None for the engine's default.
         """
         ...
 
@@ -335,8 +335,8 @@ class Members(Protocol):
     a time. Besides the errors that each method lists, all of them can raise:
 
     - NotLeader: this member is not the leader. The error names the leader.
-    - ChangeInProgress: an earlier change is not applied yet; nothing was submitted, and a retry may succeed.
-    - WouldLoseQuorum: no voters, or too few reachable ones, would be left; nothing was submitted.
+    - ChangeInProgress: an earlier change has not been applied yet; nothing was submitted, and a retry may succeed.
+    - WouldLoseQuorum: the change would leave no voters, or too few reachable voters; nothing was submitted.
     - OutcomeUnknown: the change may or may not take effect; `configuration` eventually shows which. Repeating a change
       that took effect raises an error and changes nothing.
     - InvalidArgument: an id or an address is invalid.
@@ -358,7 +358,7 @@ class Members(Protocol):
             The new membership, once this member has applied it.
 
         Raises:
-            AlreadyMember: the id belongs to the group, or once did.
+            AlreadyMember: a current or former member of the group has this id.
             NotLeader: this member is not the leader.
             TenureError: an error common to all changes, such as `ChangeInProgress`, `WouldLoseQuorum` or
                 `OutcomeUnknown`; see `tenure.engine.Members`.
@@ -377,9 +377,9 @@ class Members(Protocol):
             The new membership, once this member has applied it.
 
         Raises:
-            AlreadyMember: the id belongs to the group, or once did.
-            LearnerBehind: the member was added as a learner, but did not catch up in time. Retry to continue. If it is
-                unreachable, the message gives its address and the reason.
+            AlreadyMember: a current or former member of the group has this id.
+            LearnerBehind: the member was added as a learner, but did not catch up in time. Call this method again to
+                keep waiting. If the member is unreachable, the message includes its address and the reason.
             NotLeader: this member is not the leader.
             TenureError: an error common to all changes, such as `ChangeInProgress`, `WouldLoseQuorum` or
                 `OutcomeUnknown`; see `tenure.engine.Members`.
@@ -407,7 +407,7 @@ class Members(Protocol):
         ...
 
     def replace(self, id: int, *, timeout: float | None = None) -> Membership:
-        """Replace a voter that lost its disk, and is running again, with a new member at the same address.
+        """Replace a voter that has restarted after losing its disk. The new member uses the same address.
 
         Returns when the new member is a voter. The leader does this automatically, at most a few times a day, unless
         `Config.replace_lost_members` is off.
@@ -464,7 +464,7 @@ class Members(Protocol):
         ...
 
     def change_members(self, changes: Sequence[MemberChange], *, timeout: float | None = None) -> Membership:
-        """Apply several changes together through a joint configuration, and wait until the group has left it.
+        """Apply several changes together using joint consensus, and wait until the transition is complete.
 
         Args:
             changes: the changes to make together.
@@ -496,24 +496,25 @@ class Members(Protocol):
 
 @runtime_checkable
 class LeaseProvider(Protocol):
-    """An engine that exposes enough for a coordinator to keep a lease. Reading the properties never raises.
+    """An engine that provides what a coordinator needs to maintain a lease. Reading the properties never raises.
 
-    Each commit and each quorum read on the leader extends the lease, from the instant before the call began. For that,
-    the engine must guarantee the following:
+    Every commit and quorum read on the leader renews the lease, which is timed from just before the call began. For
+    this to be safe, the engine must guarantee the following:
 
-    - Once a majority has answered a message, no other member can be elected until the leader's clock has advanced by
-      `lease_duration_ns` since the message was sent. This must hold despite clock drift and voter restarts.
-    - On the leader, `propose` and `linearizable_read` succeed only after a majority has answered a message that was
+    - Once a majority has acknowledged a message, no other member can be elected until the leader's clock has advanced
+      by `lease_duration_ns` since the message was sent. This must hold despite clock drift and voter restarts.
+    - On the leader, `propose` and `linearizable_read` succeed only after a majority has acknowledged a message that was
       sent during the call.
-    - No member answers a command, or shows its effects, before the leader has applied it, as `applied_index` reports.
-    - Each callback of `register_leader_loss_callback` is called whenever leadership ends, before a transfer begins, and
-      before the voters change. Create the coordinator before the first transfer.
-    - From the moment `transfer_leadership` calls those callbacks, the leader commits nothing while the target can take
-      over. A delayed request to take over must have no effect either: after a failed transfer, start a new term.
+    - No member returns a command's result or exposes its effects until the leader's `applied_index` includes it.
+    - Every callback passed to `register_leader_loss_callback` is called whenever leadership ends, before a transfer
+      begins, and before the voters change. Create the coordinator before the first transfer.
+    - Once `transfer_leadership` has called those callbacks, the leader commits nothing for as long as the target could
+      take over. After a failed transfer, the engine must start a new term, so that a delayed takeover request has no
+      effect.
 
     After a callback reports a loss of leadership, quorum reads do not start a lease until the member commits a command
-    or becomes the leader in a later term. If several losses were reported, a later term counts only if a read in the
-    meantime found that the member was not the leader.
+    or becomes the leader in a later term. If several losses were reported, a later term is enough only if a read has
+    since found that the member was not the leader.
     """
 
     @property
@@ -523,21 +524,21 @@ class LeaseProvider(Protocol):
 
     @property
     def applied_index(self) -> int:
-        """The last index whose effects local reads see."""
+        """The index of the last log entry that is visible to local reads."""
         ...
 
     def register_leader_loss_callback(self, fn: Callable[[], None]) -> Callable[[], None]:
         """Call `fn` at each loss of leadership, and before a transfer begins. Returns a function that unregisters it.
 
-        `fn` may be a `Lease`, which is callable. A compiled engine withdraws it directly, in the step that loses
-        leadership.
+        `fn` may be a `Lease`, which is callable. A compiled engine withdraws such a lease directly, at the moment the
+        member loses leadership.
         """
         ...
 
 
 @runtime_checkable
 class LeaseReader(Protocol):
-    """An engine that keeps the lease itself."""
+    """An engine that manages its own lease."""
 
     def try_lease_read(self) -> int | None:
         """Return the applied index if the lease is valid now, otherwise None. Never blocks or raises."""

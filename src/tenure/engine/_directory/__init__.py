@@ -1,1 +1,1 @@
-"""The files of a data directory that Python reads and writes, and the readers of earlier formats."""
+"""Reads and writes the data directory files that are managed from Python, and converts older formats."""

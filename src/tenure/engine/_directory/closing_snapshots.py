@@ -1,7 +1,7 @@
-"""The files `closed-INDEX-TERM-FINGERPRINT`: the state of a replicated object when its member was closed.
+"""Closing snapshots, which save a replicated object's state at shutdown in a `closed-INDEX-TERM-FINGERPRINT` file.
 
-They are written in addition to the log and the regular snapshots, so the calls can be replayed if one is lost or
-unreadable. Releases up to 3dd9f532 ignore them. Only the process that has locked the directory may use them.
+They supplement the log and the regular snapshots, so if a file is lost or unreadable, the state can be rebuilt by
+replaying the log. Versions up to 3dd9f532 ignore them. Only the process that holds the directory lock may use them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ MAX_FILES = 4
 
 
 class ClosingSnapshot(NamedTuple):
-    """The file with the state that a member had when it closed.
+    """A file that holds a member's state at shutdown.
 
     `last_index` and `term` identify the last log entry that the state includes. `fingerprint` is a hash of the code
     that wrote the file.
@@ -70,8 +70,8 @@ def write(
 ) -> None:
     """Write a closing snapshot and prune older ones. Raises `StorageError` if it could not be made durable.
 
-    Snapshots that may be needed after a deployment is rolled back are kept: the newest for each other fingerprint, and
-    the one at `loaded_index`, which is known to load.
+    Pruning keeps the snapshots that may be needed if a deployment is rolled back: the newest one for each recent
+    fingerprint, and the one at `loaded_index`, which has already been loaded successfully.
     """
     for unfinished in Path(directory).glob("closed-*.new"):
         with contextlib.suppress(OSError):

@@ -37,6 +37,6 @@ def cluster_uuid(cluster_id: str | uuid.UUID | bytes) -> uuid.UUID:
 
 
 def called(identity: uuid.UUID) -> str:
-    """Return the cluster's name if this process knows it, else its UUID, for messages."""
+    """Format a cluster for a message, using its name if this process knows it and its UUID otherwise."""
     cluster_uuid(UNNAMED)
     return f'"{known_names[identity]}"' if identity in known_names else str(identity)

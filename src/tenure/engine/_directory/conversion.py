@@ -1,4 +1,4 @@
-"""Converts a data directory of an earlier version when its member is opened, before anything reads it."""
+"""Converts an old-format data directory when a member starts, before anything else reads it."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def convert_former(directory: str | os.PathLike[str], cluster_id: bytes, member_
 
 
 def is_fresh(directory: Path) -> bool:
-    """Whether the directory holds no member, not even a partly converted one."""
+    """Whether the directory contains no member data, not even from an unfinished conversion."""
     return not any((directory / name / "identity").exists() for name in (".", BUILT))
 
 

@@ -1,6 +1,6 @@
-"""The file `initial-state` in a data directory: the snapshot of a Python state machine before the first command.
+"""Reads and writes the `initial-state` file, a snapshot of a Python state machine taken before its first command.
 
-Releases up to 39ca597c ignore the file. Only the process that has locked the directory may use it.
+Versions up to 39ca597c ignore the file. Only the process that holds the directory lock may use it.
 """
 
 from __future__ import annotations

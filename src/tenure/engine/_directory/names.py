@@ -1,6 +1,7 @@
 """Resolves the path of a data directory, expanding `~` as a shell would and rejecting URLs.
 
-Earlier versions treated both as literal folder names. Data that they stored there stays in use, with a warning.
+Earlier versions took such paths literally, and created a folder named `~`, for example. If that folder already contains
+data, it is still used, and a warning is logged.
 """
 
 from __future__ import annotations

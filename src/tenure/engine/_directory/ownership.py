@@ -25,7 +25,7 @@ RESTORE = "`tenure restore --id ID --members ID,ID,...`"
 def explain_foreign(error: ForeignCluster, directory: str, cluster: uuid.UUID, member_id: int) -> ForeignCluster:
     """Return an error that names the directory's owner and the member that tried to open it.
 
-    If this member owns the directory, only one file is foreign. `error` names that file and is returned unchanged.
+    If the directory does belong to this member, `error` must be about a single stray file, and is returned unchanged.
     """
     try:
         identity = identity_of(directory)
@@ -63,7 +63,7 @@ def explain_foreign(error: ForeignCluster, directory: str, cluster: uuid.UUID, m
 def warn_if_alone(roster: Roster, member_id: int, listed_voters: Sequence[int]) -> None:
     """Warn if the settings list several voters, but the directory's cluster has never had any other member.
 
-    This is not an error, since a growing cluster passes through this state. But the listed replicas do not exist yet.
+    This is normal while a cluster is being expanded, so it is not an error, but the data is not replicated yet.
     """
     has_changed = any(entry.index > roster.base_index for entry in roster.entries)
     if len(listed_voters) > 1 and roster.base_voters == (member_id,) and not has_changed:

@@ -1,6 +1,6 @@
 """The file format for state machine snapshots that are written from Python.
 
-A file holds MAGIC, then each chunk with an 8-byte length prefix, then the SHA-256 of everything before.
+A file consists of MAGIC, the chunks (each with an 8-byte length prefix), and a SHA-256 digest of all preceding bytes.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
-"""The file `replaced` of a data directory: the clusters that `tenure recover` has replaced, in any group of its store.
+"""The `replaced` file, which lists the clusters that `tenure recover` has replaced anywhere in a multi-group store.
 
-A cluster is recorded by its *identity*, a random id chosen when it is founded or restored. Its name is not enough,
-because a group restored from a backup keeps the original name. However, a restore with several founders derives the
-identity from the backup and their ids, so repeating it gives the same identity. Earlier releases ignore the file.
+Clusters are listed by *identity*, a random id that is chosen when a cluster is created or restored. The name would not
+be enough, because a group restored from a backup keeps its name. When a backup is restored to several members, the
+identity is instead derived from the backup and the member ids, so repeating that restore gives the same identity.
+Earlier releases ignore the file.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ Replaced: TypeAlias = frozenset[tuple[int, int]]  # the group's number and the c
 
 
 def read(directory: Path) -> Replaced:
-    """Return the replaced clusters. A damaged file is only logged, since the other members have the same record."""
+    """Return the replaced clusters. If the file is damaged, just log a warning, since other members have a copy."""
     path = directory / FILE_NAME
     try:
         return frozenset((whole(group), int(identity, 16)) for group, identity in json.loads(path.read_bytes()))
@@ -40,7 +41,7 @@ def read(directory: Path) -> Replaced:
 
 
 def write(directory: Path, replaced: Replaced) -> None:
-    """Replace the record durably. Only the process that has locked the directory may call this.
+    """Replace the file durably. The caller must hold the directory lock.
 
     Raises:
         StorageError: the file could not be written or synced.

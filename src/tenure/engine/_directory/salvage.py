@@ -1,7 +1,7 @@
 """Reads the intact data in a member's directory for `tenure recover`. Read-only; the caller must hold the lock.
 
 A healthy directory is read just as at startup. In a damaged one, every batch with valid checksums is read, even past
-the damage. Each group then keeps the intact snapshot from which the log continues furthest without a gap. Entries after
+the damage. For each group, we choose the intact snapshot from which the log can be replayed furthest. Entries after
 a gap are lost, because each entry depends on the state left by the earlier ones.
 """
 
@@ -40,7 +40,7 @@ class Remains(NamedTuple):
         groups: the log of each group.
         snapshots: the intact snapshots that match each log.
         damage: messages that describe damaged files and lost data.
-        is_salvaged: the logs were pieced together, so they may end earlier than other files expect.
+        is_salvaged: whether the logs were rebuilt from fragments. If so, other files may refer to lost entries.
         closed_state: the chunks of the closing snapshot that the first group's log starts from, if any.
     """
 
@@ -161,8 +161,8 @@ class GroupPieces:
 
     Attributes:
         hard: the latest hard state.
-        last_index: the end of the log, according to the latest record that indicates it.
-        may_go_on: whether batches are missing after that record.
+        last_index: the index of the last log entry, according to the most recent record that has this information.
+        may_go_on: whether batches are missing after that record, so that the log may have been longer.
     """
 
     def __init__(self) -> None:
@@ -284,7 +284,7 @@ def salvage(folder: Path, cluster_id: uuid.UUID, snapshots: dict[int, list[Snaps
 
 
 def describe_loss(start: int, last: int, known: int, *, may_go_on: bool) -> str:
-    """Describe the loss. The snapshot at `start` and the log up to `last` are kept; the log had reached `known`."""
+    """Describe what was kept (the snapshot at `start` and the log up to `last`) and what was lost (up to `known`)."""
     kept = [f"the snapshot at index {start:,}"] if start else []
     kept += [f"the log up to index {last:,}"] if last > start else []
     text = f"Intact: {' and '.join(kept) or 'nothing'}. "

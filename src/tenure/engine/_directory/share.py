@@ -12,13 +12,13 @@ SUFFIX = re.compile(r"/\d+-of-\d+$")
 
 
 class Share(NamedTuple):
-    """A group's zero-based number and the group count. They determine which keys it owns, so they never change."""
+    """A group's zero-based number and the group count. These determine which keys it owns, so they must not change."""
 
     group: int
     groups: int
 
     def cluster_in(self, store: str) -> str:
-        """Return this group's cluster name. It includes the share, so directories and peers reject a mismatch."""
+        """Return this group's cluster name. It includes both numbers, so a mismatched directory or peer is rejected."""
         return f"{store}/{self.group}-of-{self.groups}"
 
     def __str__(self) -> str:

@@ -1,10 +1,10 @@
-"""Replaces the files of a data directory with new ones. A crash never leaves a mix that can be opened.
+"""Replaces the files in a data directory, ensuring that a mix of old and new files cannot be opened after a crash.
 
 The new files are built in one subdirectory, and the old ones are kept in another. The stages are:
 
-    BUILT/ is being built      the directory is the old one; the next attempt starts over
-    BUILT/complete             everything in it is durable; the old files move out, the identity first
-    BUILT/moved                no old file is left; the new ones move in, the identity last
+    BUILT/ is being built      the old files are untouched; the next attempt starts over
+    BUILT/complete exists      the new files are durable; the old ones are moved out, starting with `identity`
+    BUILT/moved exists         no old file is left; the new ones are moved in, ending with `identity`
     no BUILT/identity          done, except for the cleanup
 
 A directory that has files but no identity cannot be opened until the exchange is completed.
@@ -39,7 +39,7 @@ def pending(folder: Path, built: str) -> bool:
 
 
 def complete(folder: Path, built: str, kept: str, about: dict[str, Any]) -> None:
-    """Mark the new files as complete. The old ones will go to `kept`, numbered if that name is taken.
+    """Mark the new files as complete. The old ones will be moved to `kept`, with a numeric suffix if that is taken.
 
     Raises:
         StorageError: the marker file could not be written or synced.
@@ -53,7 +53,7 @@ def complete(folder: Path, built: str, kept: str, about: dict[str, Any]) -> None
 
 
 def told(folder: Path, built: str) -> dict[str, Any]:
-    """Return the metadata passed to `complete`, plus the folder of the old files under "kept"."""
+    """Return the metadata passed to `complete`, with an extra "kept" key that names the folder for the old files."""
     new = folder / built
     marker = new / MOVED if (new / MOVED).exists() else new / COMPLETE
     metadata: dict[str, Any] = json.loads(marker.read_text(encoding="utf-8"))
@@ -61,9 +61,9 @@ def told(folder: Path, built: str) -> dict[str, Any]:
 
 
 def exchange(folder: Path, built: str, goes: Callable[[str], bool] = lambda _: True) -> dict[str, Any]:
-    """Move out the old files that `goes` selects, and move the new files in. The caller must hold the lock.
+    """Move the old files out and the new files in, and return the metadata. The caller must hold the lock.
 
-    Returns the same as `told`.
+    An old file is moved only if `goes(name)` is true.
     """
     new = folder / built
     metadata = told(folder, built)

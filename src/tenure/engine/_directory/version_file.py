@@ -1,4 +1,4 @@
-"""The file `version` in a data directory, which names the version of tenure that last wrote there."""
+"""The `version` file, which records the version of tenure that last wrote to a data directory."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MAX_CHARACTERS = 100
 
 
 def note_build(directory: str | os.PathLike[str], *, sync: bool) -> None:
-    """Record this version in the directory. Only the process that has locked the directory may call this.
+    """Record this version in the directory. The caller must hold the directory lock.
 
     Raises:
         StorageError: the file could not be written or synced.

@@ -1,9 +1,9 @@
 """Checks a host's identity before it is added to a group.
 
-A host may already run a separate group with the same name. If it were added, it would conclude that it had founded its
-own group by mistake, and stop (docs/internals/lease-safety.md, rule 9). So the host is dialled first, and names its
-group in the handshake or its first frame. A host that is not running or does not answer in time may still be added. It
-is expected to start with an empty directory.
+The host might already be running a separate group with the same name. If it were added, it would conclude that it had
+founded its own group by mistake, and stop (docs/internals/lease-safety.md, rule 9). To prevent this, the leader first
+connects to the host, which identifies its group in the handshake or in its first frame. A host that is down or does not
+respond in time can still be added, on the assumption that it will start with an empty directory.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 __all__ = ["meet"]
 
 TIMEOUT_NS = 5_000_000_000  # an unreachable host is detected sooner
-TURNED_AWAY = "turned_away"  # the host is running, and the reason follows shortly
+TURNED_AWAY = "turned_away"  # the host rejected the handshake; keep polling to find out why
 
 
 def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], deadline_ns: int) -> None:

@@ -1,4 +1,4 @@
-"""Reads the expiry dates of certificates, to warn operators weeks ahead.
+"""Reads certificate expiry dates, so that operators can be warned weeks in advance.
 
 Only the dates are read here. OpenSSL has already validated the same file.
 """
@@ -49,17 +49,17 @@ def sentence(path: str, expiry: float, now: float) -> str:
 
 
 def expiry_of(text: str) -> float | None:
-    """Return the earliest expiry of the certificates in a PEM text, as Unix time, or None if there are none."""
+    """Return the earliest expiry of the PEM certificates in `text` as Unix time, or None if there are none."""
     import ssl  # imported lazily, so that members without certificates start faster
 
     try:
         return min((not_after(ssl.PEM_cert_to_DER_cert(pem)) for pem in certificates(text)), default=None)
-    except (ValueError, IndexError):  # OpenSSL accepts more than this parser; such a file gets no notice
+    except (ValueError, IndexError):  # this parser is stricter than OpenSSL, so just skip the expiry warning
         return None
 
 
 def certificates(text: str) -> Iterator[str]:
-    """Yield each certificate of a PEM text, skipping comments and keys."""
+    """Yield each PEM certificate in `text`, skipping comments and keys."""
     at = text.find(BEGIN)
     while at >= 0:
         end = text.index(END, at) + len(END)
@@ -79,7 +79,7 @@ def not_after(der: bytes) -> float:
     _, _, second = element(validity, 0)
     kind, written, _ = element(validity, second)
     text = written.decode("ascii")
-    if kind == UTC_TIME:  # two digits for the years from 1950 to 2049
+    if kind == UTC_TIME:  # UTCTime has a two-digit year, which covers 1950 to 2049
         text = ("20" if text[:2] < "50" else "19") + text
     return datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC).timestamp()
 

@@ -19,14 +19,14 @@ __all__ = ["FrontEndFactory", "HostFacts"]
 
 
 class HostFacts(NamedTuple):
-    """Information for a front end about the host that is being opened."""
+    """The host details that are passed to a `FrontEndFactory`."""
 
     state_machine: object
     config: Config
     cluster: object
     member_id: int
     host: str  # where other members reach this one
-    tls: SecureContext | None  # for clients
+    tls: SecureContext | None  # the TLS context for client connections
     other_groups: tuple[KeyValueMachine, ...] = ()  # the state machines of all groups but the first
 
 

@@ -32,7 +32,7 @@ class RedisEndpoints(NamedTuple):
 
 
 def redis_endpoints(address: str | None, listen: str | None, peer_host: str) -> RedisEndpoints | None:
-    """Work out the Redis addresses. With only a wildcard address, `peer_host` is advertised."""
+    """Determine the Redis addresses. If the only address given is a wildcard, advertise `peer_host` instead."""
     if address is not None and listen is not None:
         return RedisEndpoints(parse_dial_address("redis", address), resolve_listen_address("redis_listen", listen))
     only = listen if address is None else address
@@ -41,7 +41,7 @@ def redis_endpoints(address: str | None, listen: str | None, peer_host: str) -> 
     host, port = listen_address = resolve_listen_address("redis", only)
     if is_unspecified(host):
         return RedisEndpoints((peer_host, port), listen_address)
-    # Keep a name unresolved: certificates may contain it.
+    # Advertise the host name rather than its IP address, since clients may check it against the certificate.
     return RedisEndpoints(parse_dial_address("redis", only), listen_address)
 
 
@@ -108,7 +108,7 @@ class RedisClients:
             share=self._share,
             other_groups=facts.other_groups,
             stranded_after_ns=2 * config.election_ticks * config.tick_ns,
-            # Leave half of a short shutdown timeout for a pipeline's last writes, or their outcome would be unknown.
+            # Reserve at least half the shutdown timeout for pipelined writes to finish, so clients get their results.
             stop_grace_ns=min(DEFAULTS["stop_grace_ns"], config.options()["shutdown_limit_ns"] // 2),
         )
         return self.front

@@ -1,8 +1,8 @@
-"""The Python thread that runs a state machine written in Python.
+"""The apply thread, which runs a state machine written in Python.
 
-The host never calls into Python, so this thread pulls its work: apply committed commands, take a snapshot, or restore
-one. It makes no decisions. When the machine raises, it reports that to the host, which either sends a snapshot to roll
-back to or stops sending work. It changes the machine only under the lock that keeps `Coordinator.read` out.
+The host never calls into Python, so this thread asks it for work: committed commands to apply, or a snapshot to take or
+restore. If the state machine raises an exception, the thread reports it to the host, which either sends a snapshot to
+roll back to or stops sending work. While changing the state, the thread holds a lock that excludes `Coordinator.read`.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ MARK_EVERY_S = 0.4  # throttles `store_passed`, since a wait for work can return
 
 
 class ApplyPump:
-    """Feeds a Python state machine, and takes its snapshots.
+    """Applies committed commands to a Python state machine, and takes and restores its snapshots.
 
     Attributes:
         closed_index: the last index of the loaded closing snapshot, or 0 if none was loaded.
@@ -212,7 +212,7 @@ class ApplyPump:
         return True
 
     def _replay(self, machine: ObjectMachine, index: int, data: bytes) -> bytes | None:
-        """Replay a command that an incomplete closing snapshot covers. If that fails, fall back to the snapshot."""
+        """Replay a command instead of trusting an incomplete closing snapshot. On failure, load the snapshot anyway."""
         fallback = self._start.fallback
         if fallback is None or index > fallback.closed.last_index:
             return machine.apply_one(index, data)
@@ -319,7 +319,7 @@ class ApplyPump:
         return True
 
     def _pieces(self, index: int, term: int) -> Iterable[bytes]:
-        """Return the chunks to restore. A newer closing snapshot takes precedence, so its calls are not replayed."""
+        """Return the chunks to restore. Prefer the closing snapshot if it is newer, to avoid replaying its calls."""
         if self._start.closed is not None and index < self.closed_index:
             return self._start.closed.read()
         return self._edge.pieces(index, term) if index else iter(self._start.initial)

@@ -107,7 +107,7 @@ class Leadership:
         self._lock = new_mutex()
         self._callbacks: dict[int, Callable[[], None]] = {}
         self._tickets = itertools.count()
-        self._led_term = 0  # the term that this member is known to lead; 0 = none
+        self._led_term = 0  # the term in which this member is the leader, or 0 if it is not
         self.watch = LeadershipWatch()
         self._hung_index = 0
         self._seen = (State.FOLLOWER, 0, 0)
@@ -127,7 +127,7 @@ class Leadership:
         return deregister
 
     def handle(self, kind: int, role: int, term: int, leader: int, code: int) -> None:
-        """Handle one event of this group."""
+        """Handle one event for this group."""
         member = self._core.member_id
         if kind == EVENT_ROLE:
             self._role_changed(ROLES[role], term, leader)

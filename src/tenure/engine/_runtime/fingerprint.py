@@ -4,12 +4,12 @@ The walk starts at the class and its bases. It follows references to functions, 
 the user's modules. From other modules it records only names. A constant is an immutable value or a container with an
 uppercase name, unless the code assigns to that name.
 
-Local class attributes are walked last. They affect the fingerprint, but anything reachable only through them is not
-treated as state.
+Class attributes that are declared local (not replicated) are walked last. They affect the fingerprint, but anything
+reachable only through them is not treated as state.
 
-Under one Python version, identical code has the same fingerprint in every process, regardless of file names and line
-numbers. The walk runs no user code: it reads dictionaries and tests exact types, since a lazy proxy can pose as another
-class.
+For a given Python version, identical code has the same fingerprint in every process, regardless of file names and line
+numbers. The walk never runs user code. It reads `__dict__` directly and avoids `isinstance`, because a lazy proxy can
+masquerade as another class.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ WRAPPERS: Mapping[type, tuple[str, ...]] = {
     type(functools.cache(len)): ("__wrapped__",),
 }
 
-# Remember each constant as first seen, so that members opened later get the same fingerprint even if it is mutated.
+# Each constant's initial description, so that mutating it does not change the fingerprint of members opened later.
 first_descriptions: dict[int, tuple[object, str]] = {}
 
 
@@ -64,7 +64,7 @@ def is_special(name: str) -> bool:
 
 
 def is_users(module_name: object, root: type) -> bool:
-    """Whether a module is user code rather than a library. The package of `root` counts even if it is installed."""
+    """Whether a module is user code rather than a library. The package that defines `root` counts as user code."""
     package = str(module_name).partition(".")[0]
     if package in ("tenure", root.__module__.partition(".")[0]):
         return package != "tenure"
@@ -160,7 +160,7 @@ class Reach:
             # The name of the annotations attribute varies between Python versions.
             if name in local or (local and name.startswith("__annotat")):
                 self._local_steps.append(bind)
-            elif name != "__hash__":  # attrs compiles a number into it that differs between processes
+            elif name != "__hash__":  # the `__hash__` that attrs generates contains a process-specific constant
                 bind()
         if issubclass(cls, enum.Enum):
             self._facts.add(f"{cls.__qualname__}={[self._text(member._value_) for member in cls.__members__.values()]}")

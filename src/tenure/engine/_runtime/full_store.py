@@ -1,8 +1,8 @@
-"""Reports a store that has reached its limit, or is about to: once in the log, and as a notice while it lasts.
+"""Warns when a store is at or near its memory limit, with one log message and a notice that lasts until space is freed.
 
 A transaction that would exceed the limit is rolled back entirely. A store can therefore reject every write while
-staying just below its limit, so reporting starts slightly earlier. Evictable data does not count, since a cache is
-always full.
+staying just below its limit, so the warning threshold is slightly lower. Evictable data does not count, since it is
+normal for a cache to be full.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ CALM = 0.9  # warn again only after usage has dropped below this fraction
 
 
 class StoreUse(NamedTuple):
-    """A store's memory usage. `is_set` is true if `max_memory_bytes` is the limit, rather than the address space."""
+    """A store's memory usage. `is_set` means that the limit comes from `max_memory_bytes`, not the address space."""
 
     group: int
     used_bytes: int

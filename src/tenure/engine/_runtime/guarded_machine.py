@@ -1,11 +1,13 @@
 """Controls when readers may access a Python state machine.
 
-The apply thread holds the lock while it changes the machine. Readers only see consistent states, and never go back in
-time. So after a failed command, the lock is held until the rollback has caught up.
+The apply thread holds the lock while it changes the machine. Readers must never see an inconsistent state, or one older
+than they have already seen. After a command fails, the lock is therefore held until the state has been rolled back and
+the preceding commands have been replayed.
 
-Taking the lock for each command would cost a thread switch each. The apply thread therefore keeps it for a batch, and
-pauses between two commands once a reader has waited for `TURN_S`. A reader in a busy event loop may miss that pause. So
-a pause may last as long as the reader has waited, and commands then get as much time as the pause took.
+Releasing the lock after every command would cause too many thread switches. Instead, the apply thread holds it for a
+whole batch, and pauses between commands once a reader has waited for `TURN_S`. Since a reader in a busy event loop may
+be slow to react, the pause can last as long as the reader has already waited. For fairness, commands then run for at
+least as long as the pause took.
 """
 
 from __future__ import annotations
@@ -34,11 +36,11 @@ __all__ = ["GuardedMachine"]
 logger = get_logger("tenure.engine")
 
 TURN_S = 0.002
-MIN_PAUSE_S, MAX_PAUSE_S = 0.01, 1.0  # bounds for a pause's timeout; a reader that misses it gets another turn
+MIN_PAUSE_S, MAX_PAUSE_S = 0.01, 1.0  # bounds on how long a pause waits for readers; late ones get the next pause
 POLL_S = 0.0001
 SLOW_READER_S = 1.0
 REMINDER_STEPS = 30  # repeat the warning after this many `SLOW_READER_S` intervals
-FAILURE_CHECK_S = 0.1  # nothing wakes readers when the member fails
+FAILURE_CHECK_S = 0.1  # readers poll at this interval, since they are not woken when the member fails
 
 
 class GuardedMachine:
@@ -139,7 +141,7 @@ class GuardedMachine:
         return True
 
     def unlock(self, index: int) -> None:
-        """Admit readers to the consistent state at `index`, unless a rollback has yet to catch up."""
+        """Let readers access the state at `index`, unless commands are still being replayed after a rollback."""
         if index >= self._newest_index:
             self._newest_index = index
             if self._object is not None and self._is_locked:
@@ -159,7 +161,7 @@ class GuardedMachine:
         until_s = began_s + min(max(waited_s, MIN_PAUSE_S), MAX_PAUSE_S)
         while not readers.isdisjoint(self.waiting) and now_s() < until_s:
             self._sleep(POLL_S)
-        self.waiting.difference_update(readers)  # a reader whose loop is blocked must not cause one pause after another
+        self.waiting.difference_update(readers)  # or a reader in a blocked event loop would cause endless pauses
         ended_s = now_s()
         self._next_pause_s = ended_s + max(TURN_S, ended_s - began_s)
 
@@ -184,7 +186,7 @@ class GuardedMachine:
         return self._has_ended or self._applied.failure != 0 or lifecycle.closing.is_set() or lifecycle.forked
 
     def recent_index(self, max_age_s: float) -> int | None:
-        """Return an index whose state lags the group by less than `max_age_s`, or None if none is known (rule 12)."""
+        """Return an index whose state is less than `max_age_s` stale, or None. See rule 12 in lease-safety.md."""
         fresh_ns = self._applied.fresh_ns  # must be read before the clock and the index
         if fresh_ns <= 0 or not 0 <= now_ns() - fresh_ns < max_age_s * self._slowest_rate * 1e9 or self.has_stopped():
             return None
@@ -206,7 +208,7 @@ class GuardedMachine:
         self.waiting.discard(since_s)
 
     def _admits(self, index: int, since_s: float) -> bool:
-        """Return whether the reader may enter. If not, register it for a turn."""
+        """Return whether the reader can take the lock. If not, add it to `waiting`."""
         if self.lock.admits(index):
             return True
         self.waiting.add(since_s)

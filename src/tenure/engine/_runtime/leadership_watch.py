@@ -1,7 +1,7 @@
 """Notifies callbacks, in order, when a member gains or loses leadership.
 
-The events thread reports each change, and a thread that registers a callback reports the current role. A per-callback
-lock serialises the two, so a callback receives True and False alternately, and never runs concurrently with itself.
+Callbacks are invoked from two places: the events thread, on each change, and the registering thread, if the member is
+already the leader. A per-callback lock ensures that the calls never overlap, and alternate between True and False.
 """
 
 from __future__ import annotations
@@ -36,14 +36,14 @@ class LeadershipWatch:
         self._watchers: dict[Watcher, None] = {}  # in the order of registration
 
     def add(self, callback: Callable[[bool], object]) -> Callable[[], None]:
-        """Register a callback, and call it if the member leads. Returns a function that unregisters it."""
+        """Register a callback, and call it now if this member is the leader. Returns a function that unregisters it."""
         watcher = Watcher(callback)
         self._watchers[watcher] = None
         self._report(watcher)
         return lambda: self._watchers.pop(watcher, None)
 
     def update(self, leads: bool) -> None:
-        """Report the member's role to the callbacks that do not know it yet."""
+        """Record whether this member is the leader, and call each callback for which that is a change."""
         self._leads = leads
         for watcher in list(self._watchers):
             self._report(watcher)

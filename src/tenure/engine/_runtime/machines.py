@@ -31,7 +31,7 @@ class Machines(NamedTuple):
 
 
 def checked_machines(first: StateMachine | NativeMachine, groups: object, member_id: int) -> Machines:
-    """Validate the user's state machine, and create one for each other group."""
+    """Validate the user's state machine, and create a key-value store for each additional group."""
     in_python = None if isinstance(first, NativeMachine) else CheckedMachine(first)
     if in_python is not None and in_python.lacks is not None:
         logger.warning("member %d takes no snapshots: %s has no method %s", member_id, in_python.name, in_python.lacks)
@@ -66,7 +66,7 @@ def warn_about_groups(groups: int, member_id: int, config: Config, *, serves_red
 
 
 def load_request_languages() -> None:
-    """Register all request formats. A leader must handle forwarded requests that its own program never makes."""
+    """Register all request formats, since other members may forward requests that this process never makes itself."""
     import tenure._redis.codec
     import tenure._store.deduplication
     import tenure._store.locks
@@ -74,7 +74,7 @@ def load_request_languages() -> None:
 
 
 def machines_of_other_groups(groups: object, state_machine: object) -> tuple[KeyValueMachine, ...]:
-    """Create the state machines of the groups after the first."""
+    """Create the state machines for all groups but the first."""
     if isinstance(groups, bool) or not isinstance(groups, int) or not 1 <= groups <= MAX_GROUPS:
         raise refuse("groups", f"must be an integer from 1 to {MAX_GROUPS}, not {groups!r}")
     if groups > 1 and not isinstance(state_machine, KeyValueMachine):

@@ -1,8 +1,8 @@
 """Warns when this process is close to its memory limit.
 
 The limit is the smallest of physical memory, `ulimit -v`, and the limits of the process's cgroup and its ancestors
-(version 1 or 2, as in a container or a systemd unit). A process that the kernel kills cannot log why, so the warning
-comes beforehand. A check reads a few small files, and runs every few seconds.
+(version 1 or 2, as in a container or a systemd unit). The warning has to come early, because a process that the kernel
+kills has no chance to log the reason. The check runs every few seconds, and only reads a few small files.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def own_groups() -> dict[str, str]:
 def group_folders(mount: Path, path: str) -> list[Path]:
     """Return the directories of a cgroup and its visible ancestors."""
     names = [] if ".." in path.split("/") else [name for name in path.split("/") if name]
-    # A container without a cgroup namespace has only its own part of the tree mounted, but sees the whole path.
+    # In a container without a cgroup namespace, `path` is the full host path, but only a subtree is mounted.
     while names and not os.path.isdir(mount.joinpath(*names)):  # noqa: PTH112 - `Path` raises without permission
         del names[0]
     return [mount.joinpath(*names[:depth]) for depth in range(len(names) + 1)]

@@ -24,7 +24,8 @@ class IncompleteState(Exception):
 class ObjectMachine(ABC):
     """The base class of the state machine behind `tenure.replicated`.
 
-    All readers take its lock, its initial values are replicated through the log, and its snapshots can be test-loaded.
+    Unlike a plain `StateMachine`, it is only read under the engine's lock, its initial values are replicated through
+    the log, and its snapshots can be verified by loading them.
 
     Attributes:
         owner: the user's object, which is passed to `read` callbacks.
@@ -40,8 +41,8 @@ class ObjectMachine(ABC):
     def open(self, reach: Reach | None, member_id: int) -> None:
         """Prepare the machine for an engine, before its state is loaded.
 
-        `reach` has the user's classes that the object's code refers to, and the names that this code assigns to. It is
-        None if the code could not be inspected.
+        `reach` lists the user-defined classes that the object's code refers to, and the names that it assigns to.
+        `reach` is None if the code could not be inspected.
         """
 
     @abstractmethod
@@ -66,11 +67,14 @@ class ObjectMachine(ABC):
 
     @abstractmethod
     def snapshot_to_check(self) -> tuple[list[bytes], Callable[[], None]]:
-        """Return a snapshot, and a function that raises if it cannot be loaded. Any thread may call the function."""
+        """Return a snapshot, and a function that verifies it by loading it. Any thread may call the function."""
 
     @abstractmethod
     def closing_snapshot(self, check_time: Callable[[], None]) -> list[bytes] | None:
-        """Return a snapshot, or None if it would miss state that a replay restores. Calls `check_time` regularly."""
+        """Return a snapshot, or None if part of the state can only be restored by replaying the log.
+
+        Calls `check_time` periodically.
+        """
 
     @abstractmethod
     def restore_complete(self, pieces: list[bytes]) -> None:
@@ -86,4 +90,4 @@ class ObjectMachine(ABC):
 
     @abstractmethod
     def check_readers(self) -> None:
-        """Report if the state has changed since `admitting_readers`."""
+        """Check whether a reader has modified the state since `admitting_readers`, and report it if so."""

@@ -1,6 +1,6 @@
 """Decides when to reopen a member after a transient failure.
 
-A failed member never resumes. It is closed, and a new one recovers from the files, as after a crash.
+A failed engine cannot resume. Instead it is closed, and a new engine recovers from disk as it would after a crash.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Counts an adapter's consistent reads for its member's metrics."""
+"""Counts the consistent reads that the DynamoDB adapter serves, for the member's metrics."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ logger = get_logger("tenure.engine")
 
 FROM_ENVIRONMENT = (MemoryError, RecursionError, ImportError, OSError)
 MAX_MESSAGE_CHARACTERS = 500
-MIN_REPLAY_S = 0.02  # below this, a snapshot would cost more in syncs than it saves
+MIN_REPLAY_S = 0.02  # for shorter replays, syncing a snapshot would take more time than it saves
 WINDOW_S, NOTICE_SHARE = 10.0, 0.2  # show a notice if several rollbacks take this fraction of the window
 
 
@@ -90,11 +90,11 @@ class Rollbacks:
         self._replay_s = self._replay_began_s = 0.0
 
     def wants_snapshot(self, snapshot_s: float) -> bool:
-        """Whether replays have cost more than a snapshot would. This keeps the total within twice the optimum."""
+        """Whether replays have taken longer than a snapshot would. This rule is at worst twice as costly as optimal."""
         return self._replay_s > max(MIN_REPLAY_S, snapshot_s)
 
     def skipped(self) -> bytes:
-        """Log that the undecided command is skipped. Returns the description for its caller."""
+        """Log that the failed command has been skipped, and return the error description to send to its proposer."""
         if self._replay_began_s:
             self._replay_s += time.thread_time() - self._replay_began_s
             self._replay_began_s = 0.0

@@ -1,9 +1,11 @@
 """Loads the state from which a Python state machine starts applying its log.
 
-That is the last snapshot, or else the stored initial state. Without either, the object must be new: earlier releases
-stored no initial state, and a machine without snapshots cannot be reset. A replicated object starts from its closing
-snapshot if that is newer and loads. If the snapshot lacks a field that the code now requires, a replay is tried first,
-since the new code may set that field.
+This is the latest snapshot or, failing that, the stored initial state. Neither exists if the machine does not support
+snapshots, and earlier releases did not store the initial state. If there is nothing to load, the user must pass a fresh
+object.
+
+A replicated object starts from its closing snapshot if that is newer and can be loaded. If the closing snapshot lacks a
+field that the code now requires, we first try replaying the log instead, since the new code may set that field.
 """
 
 from __future__ import annotations
@@ -48,7 +50,7 @@ class Start(NamedTuple):
 
     Attributes:
         snapshot_index: the host delivers the entries after this index.
-        initial: if that index is 0, the snapshot to which a rollback returns.
+        initial: the initial state to restore on a rollback, if `snapshot_index` is 0.
         closed: the closing snapshot that was loaded. The entries that it includes are not applied again.
         fallback: a newer closing snapshot whose objects lack a required field.
     """
@@ -96,7 +98,7 @@ def start_machine(
             restore_unless_reached(machine, edge.first_pieces)
     elif loaded is None and closed:
         machine.restore(initial)
-    with contextlib.suppress(TypeError):  # its `__slots__` allow no weak reference
+    with contextlib.suppress(TypeError):  # a class with `__slots__` may not support weak references
         started[id(machine.machine)] = machine.machine
     return Start(edge.first_index, initial, loaded, fallback)
 
@@ -137,7 +139,7 @@ def restore_unless_reached(machine: CheckedMachine, pieces: Callable[[], Iterabl
 def load_newest(
     machine: ObjectMachine, closed: Sequence[ClosingSnapshot]
 ) -> tuple[ClosingSnapshot | None, Fallback | None]:
-    """Load the newest complete snapshot. Returns it, and a fallback if a newer one only lacks a field."""
+    """Load and return the newest usable snapshot, plus a `Fallback` if a newer one was skipped for a missing field."""
     fallback = None
     for snapshot in closed:
         pieces = []

@@ -1,7 +1,7 @@
 """Lets threads, greenlets and tasks wait for a state machine to change.
 
-The apply thread notifies after every batch. To keep that cheap, each event loop is woken once for all of its waiting
-tasks, and not again until a task starts a new wait.
+The apply thread calls `notify` after every batch. To keep that cheap, each event loop is woken once for all of its
+waiting tasks, and not again until a task starts a new wait.
 """
 
 from __future__ import annotations

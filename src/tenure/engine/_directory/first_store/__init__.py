@@ -1,8 +1,8 @@
-"""Offline conversion of data directories from the first release's store. Start with `upgrade.py`.
+"""Offline conversion of data directories written by tenure's first release. The entry point is in `upgrade.py`.
 
-The first store logged commands, which every member executed. The current store logs their effects. So the conversion
-replays each old command and replaces it with its effects. It needs only the member's own snapshot and log. Members are
-converted independently, and all arrive at the same entries, indexes and terms.
+That release's store (the "first store") logged commands, which every member executed, whereas the current store logs
+their effects. The conversion therefore replays each old command and replaces it with its effects. It needs only the
+member's own snapshot and log. Members are converted independently, and end up with the same entries, indexes and terms.
 
     commands.py      parses old entries
     state.py         the old store, which returns the effects of a command

@@ -1,4 +1,4 @@
-"""Parses the commands in the first store's log. Commands that it rejected are rejected here too.
+"""Parses the commands in the first store's log, applying the same validation as that store did.
 
     command     version u8 = 1, opcode u8, flags u16, count u32, hint u64, instant i64 (ms); then its arguments
     argument    size u32, bytes
@@ -55,6 +55,7 @@ class Flag(IntEnum):
     EARLIER = 256
 
 
+# The argument count of each opcode that has a fixed one. The others take one or more arguments.
 EXACTLY = {
     Opcode.SET: 2,
     Opcode.GETSET: 2,
@@ -67,7 +68,7 @@ EXACTLY = {
     Opcode.PERSIST: 1,
     Opcode.FLUSHALL: 0,
     Opcode.CEILING: 0,
-}  # argument counts; other opcodes take one or more
+}
 ALLOWED = {
     Opcode.SET: Flag.NX | Flag.XX | Flag.GET | Flag.KEEPTTL,
     Opcode.CAS: Flag.KEEPTTL | Flag.ABSENT,

@@ -57,7 +57,7 @@ class Effects:
 
 
 def entry(units: int, time_ms: int | None, changes: bytes) -> bytes:
-    """Build an entry that advances the store by the given number of versions, with the time if it has changed."""
+    """Build a log entry that advances the store's version by `units`. Pass None for `time_ms` if it is unchanged."""
     return ENTRY_FORMAT + UNIT * units + (b"" if time_ms is None else TIME + encode_varint(time_ms)) + changes
 
 

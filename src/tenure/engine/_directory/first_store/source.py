@@ -1,8 +1,9 @@
-"""Reads a data directory of the first store without changing it. The caller ensures that it is not in use.
+"""Reads a data directory written by the first store, without changing it. The directory must not be in use.
 
-Segments and snapshots have the current layout; only the version in the identity file marks their payloads as old. So
-the current reader reads the log, from a folder with links to the segments and a current identity file. That way, only
-one piece of code tells a torn tail from damage.
+Old segments and snapshots have the same layout as current ones. Only their payloads differ, as the version in the
+identity file indicates. We can therefore reuse the current log reader, by pointing it at a temporary directory with
+symlinks to the segments and an updated identity file. This avoids duplicating the code that distinguishes a torn write
+from corruption.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ class Source:
         starts: the member's start counter.
         roster: the group's members and addresses.
         segment_bytes: the size of its segments.
-        hard: term, vote, commit index and promise.
+        hard: the Raft hard state (term, vote, commit index and lease promise).
         snapshot: the newest intact snapshot that matches the log, or None if the log is replayed from its start.
         command_index: the index of the last entry in the snapshot that is not a membership change.
         command_index_certain: whether `command_index` is reliable. The log may no longer have the entry, and some
@@ -90,7 +91,7 @@ class Source:
 
 
 def belongs_to_store(name: str) -> bool:
-    """Whether a file belongs to the log, the snapshots or the identity. Other files stay as they are."""
+    """Whether a file is part of the log, a snapshot or the member's metadata. Other files are not converted."""
     return name.removesuffix(".new") in ("identity", "members") or name.startswith(("wal-", "snap-", "snapnew-"))
 
 
@@ -112,7 +113,7 @@ def is_first(folder: Path) -> bool:
 
 
 def read(folder: Path) -> Source:
-    """Read a directory of the first store, except for the contents of its snapshot.
+    """Read a directory written by the first store, without loading the snapshot's contents.
 
     Raises:
         StorageError: the directory is damaged, and the first release would refuse it too.
@@ -220,20 +221,20 @@ def segment_bytes(segments: list[Path]) -> int:
 def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: Roster) -> tuple[int, bool]:
     """Return the snapshot's last index that is not a membership change, and whether that is certain.
 
-    The log usually still has these entries. If it does not (a new member got the snapshot from the leader), the roster
-    has the indexes at which members came and went, but not those at which they were promoted or demoted.
+    The log usually still contains the snapshot's last entries. If not, as when a new member received the snapshot from
+    the leader, we fall back on the roster, which records additions and removals but not promotions or demotions.
     """
     changes = {entry.index for entry in roster.entries if entry.index}
     index = snapshot.index
     if known.get(index, (0, 0))[0] != snapshot.term:
-        known = {}  # overwritten entries of a deposed leader, or much older ones
+        known = {}  # these entries are stale: they came from a deposed leader, or long predate the snapshot
     while index > 1 and (known[index][1] != NORMAL if index in known else index in changes):
         index -= 1
     return index, index in known or voters_are_founders(snapshot, roster)
 
 
 def voters_are_founders(snapshot: Snapshot, roster: Roster) -> bool:
-    """Whether every voter in the snapshot is a founder, so that no member was promoted."""
+    """Whether the snapshot's voters are exactly the group's initial voters, and no member has been removed."""
     founders = set(roster.base_voters)
     removed = any(entry.address is None for entry in roster.entries)
     return not removed and not snapshot.outgoing and set(snapshot.voters) == founders

@@ -35,9 +35,9 @@ class FirstStore:
     """The first store's state at one entry of the log."""
 
     def __init__(self) -> None:
-        self.items: dict[bytes, tuple[bytes, int]] = {}  # value, and expiry in ms (0: never)
+        self.items: dict[bytes, tuple[bytes, int]] = {}  # key -> (value, expiry time in ms or 0 for none)
         self.timestamp = 0  # the last command's timestamp, or 0 before the first command
-        self.ceiling = 0  # timestamps up to here may have been used for reads
+        self.ceiling = 0  # the highest timestamp that a read may have used
         self.effects = Effects()
 
     @property
@@ -47,7 +47,7 @@ class FirstStore:
 
     @property
     def time_ms(self) -> int:
-        """The latest time at which any expiry may have been checked. The group's time continues from there."""
+        """The latest time at which any expiry may have been checked. The converted store's clock starts here."""
         return max(self.timestamp, self.ceiling) >> COUNTER_BITS
 
     def load(self, state: bytes) -> None:
@@ -189,7 +189,7 @@ class FirstStore:
 
 
 def may_end(command: Command, end: int) -> bool:
-    """Whether the command's condition allows changing the expiry `end`, where 0 counts as infinitely late."""
+    """Whether the command's flags allow it to change the current expiry time `end`, where 0 means no expiry."""
     if end == 0 and (command.opcode is Opcode.PERSIST or command.flags & Flag.ENDING):
         return False
     if command.flags & Flag.ENDLESS:

@@ -1,8 +1,8 @@
 """Translates the first store's log to the current format, keeping each entry's index and term.
 
-Every member must reach the same state and versions, whether it replays the log or starts from a snapshot. A snapshot
-knows only its index. So the store's version is the index of the last entry that is not a membership change, since those
-never reach the store. Before the first command it is 0, as in an empty store.
+Every member must arrive at the same state and versions, whether it replays the log or starts from a snapshot. An old
+snapshot records a log index but no version, so the store's version is set to the index of the last entry. Membership
+changes do not count, since they never reach the store. Before the first command the version is 0, as in an empty store.
 """
 
 from __future__ import annotations

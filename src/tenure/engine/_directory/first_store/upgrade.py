@@ -1,8 +1,8 @@
 """Converts a stopped member's data directory from the first store's format, in place.
 
-The new files are built and synced in `upgraded` before any old file moves, so a crash until then leaves the old
-directory. `swap.py` then swaps them in. The next call of `upgrade` resumes an interrupted swap. The old files are
-kept until an operator removes them.
+The new files are written and synced in the `upgraded` subdirectory before any old file is moved, so a crash at that
+stage leaves the old directory intact. `swap.py` then swaps them in. If the swap is interrupted, the next call to
+`upgrade` resumes it. The old files are kept until an operator removes them.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ def upgrade(
     try:
         if not pending(folder) and not is_first(folder):
             if not dry_run:
-                remove_built(folder)  # at most the cleanup remains
+                remove_built(folder)  # an earlier conversion may have crashed just before cleaning up
             return None
         with DirectoryLock(folder):
             if pending(folder):
@@ -200,7 +200,7 @@ def translate(source: Source) -> Translation:
     """Return the new log, which is generated lazily.
 
     Raises:
-        StorageError: the snapshot cannot be read, or may count versions differently from other members.
+        StorageError: the snapshot cannot be read, or its converted version might differ from that on other members.
     """
     entries = with_founders(source)
     store = FirstStore()
