@@ -178,7 +178,7 @@ def test_damage_that_loses_nothing_stops_nobody(tmp_path, kind):
             for path in directory.glob(name):
                 path.write_bytes(b"\xff" * path.stat().st_size)
         flip_all(directory, "members")
-        with pytest.raises(errors.StorageError, match=r"members is damaged.*Deleting that file is enough"):
+        with pytest.raises(errors.StorageError, match=r"members is damaged.*You can delete that file"):
             cluster.start(2)
         (directory / "members").unlink()
         cluster.start(2)

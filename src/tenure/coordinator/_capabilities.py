@@ -33,7 +33,7 @@ def state_machine_of(engine: Engine, given: object) -> object:
     """Return the engine's state machine, or `given` if the engine does not expose one. Raises if they differ."""
     machine = getattr(engine, "state_machine", given)
     if given is not None and given is not machine:
-        raise InvalidArgument("machine: the engine uses a different state machine; leave it out", field="machine")
+        raise InvalidArgument("machine: the engine uses a different state machine; omit this argument", field="machine")
     return machine
 
 
@@ -71,7 +71,9 @@ def lease_duration_ns_of(engine: Engine) -> int:
     if getattr(engine, "lease_duration_ns", 0):
         missing = [name for name in LEASE_PROVIDER_NAMES if inspect.getattr_static(engine, name, None) is None]
         logger.warning(
-            "every read asks a quorum: for a lease, %s must define %s", type(engine).__name__, " and ".join(missing)
+            "every read will need a quorum: to use leases, %s must define %s",
+            type(engine).__name__,
+            " and ".join(missing),
         )
     return 0
 

@@ -129,14 +129,14 @@ class MachineReads:
         if self._machine.has_stopped():  # let the engine raise an error that says why it stopped
             self._engine.linearizable_read()
         if (left_s := deadline_s - now_s()) <= 0:
-            raise Timeout("the function given to wait_for returned no true result in time")
+            raise Timeout("timed out before the function passed to wait_for returned a true result")
         return left_s
 
     def check_outside(self, call: str) -> None:
         """Raise if called from inside `read`, where waiting for a command to be applied would deadlock."""
         if self._machine.lock.is_reading():
             raise InvalidArgument(
-                f"{call} cannot be called inside a function given to read, since no command is applied until that "
+                f"{call} cannot be called inside a function passed to read, since no command is applied until that "
                 "function returns; call it afterwards"
             )
 
@@ -166,7 +166,7 @@ class MachineReads:
             raise read_by_the_machine()
         if (left_s := deadline_s - now_s()) <= 0:
             raise Timeout(
-                "the state machine was not free in time: a command, a restore or a rollback is running, "
+                "timed out waiting for the state machine: a command, a restore or a rollback is running, "
                 "or a command is waiting for another reader's function to return"
             )
         return left_s
@@ -178,9 +178,9 @@ def read_by_the_machine() -> InvalidArgument:
     The error must be a subclass of `Refused`, so that logs written by earlier releases replay the same way. A refusal
     does not trigger a rollback, which is what normally reports a failed command, so the error is logged here.
     """
-    message = "read cannot be called by the state machine itself; look at its attributes instead"
+    message = "read cannot be called by the state machine itself; access its attributes directly"
     logger.error(
-        "%s. The command counts as refused, but its changes are not rolled back",
+        "%s. The command is treated as refused, but its changes are not rolled back",
         message,
         stack_info=True,
         extra={"event": "read_in_apply"},

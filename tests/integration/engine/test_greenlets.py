@@ -125,7 +125,7 @@ with NativeEngine(gate, directory="data", cluster_id="x", member_id=1, members=m
 
 def test_eventlet_is_refused_in_a_sentence(tmp_path):
     result = run("import eventlet\neventlet.monkey_patch()\nimport tenure\ntenure.open('data')", tmp_path)
-    assert "tenure.errors.InvalidArgument: eventlet has replaced the threads" in result.stderr
+    assert "tenure.errors.InvalidArgument: tenure needs real threads, but eventlet" in result.stderr
 
 
 @pytest.mark.skipif(

@@ -102,7 +102,7 @@ def quorum_reads(engine):
 
 def test_a_read_waits_for_the_end_of_a_command(shop, pool, read):
     with stalled(shop, pool, b"pause a"):
-        with pytest.raises(Timeout, match="was not free in time"):
+        with pytest.raises(Timeout, match="timed out waiting for the state machine"):
             read(shop, accounts, timeout=timedelta(seconds=SHORT_S))
         assert not shop.engine._guarded_machine.waiting, "commands would pause for a reader that has left"
         seen = pool.submit(read, shop, accounts)
@@ -194,7 +194,7 @@ def test_calls_that_wait_for_commands_raise_inside_a_read(shop, call):
         "aio.linearizable_read": lambda _: asyncio.run(shop.aio.linearizable_read()),
         "aio.dispatch": lambda _: asyncio.run(shop.aio.dispatch(b"add a 1")),
     }
-    with pytest.raises(InvalidArgument, match="inside a function given to read"):
+    with pytest.raises(InvalidArgument, match="inside a function passed to read"):
         shop.read(calls[call])
     assert shop.dispatch(b"add a 1").value == b"1"
 

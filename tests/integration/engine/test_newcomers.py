@@ -92,7 +92,7 @@ def test_an_address_at_which_another_member_answers_is_refused(
     clusters: Callable[..., LocalCluster], host: Callable[..., NativeEngine]
 ) -> None:
     ours, other = clusters(1).leading_engine(), host(3, members=free_addresses([3, 4]))  # it waits for member 4
-    with pytest.raises(errors.InvalidArgument, match="is not member 2"):
+    with pytest.raises(errors.InvalidArgument, match=r"different member id \(expected 2\)"):
         ours.add_learner(HOST, address_of(other))
 
 

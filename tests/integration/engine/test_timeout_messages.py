@@ -65,7 +65,7 @@ def cases(*kinds):
 
 @pytest.mark.parametrize(("kind", "call"), cases("open", "shared", "connect"))
 def test_before_the_first_start_it_names_the_missing_founder(founders, kind, call):
-    sentence = "waiting for member 3 to found the group: the first start needs all members"
+    sentence = "waiting for member 3 to found the group: for the first start, all members"
     wait_until(lambda: sentence in message_of(call, founders[kind]), sentence)
 
 

@@ -87,7 +87,7 @@ def test_what_cannot_work_is_refused_with_the_reason(tmp_path, monkeypatch, cls,
 
 
 def test_a_locked_directory_points_to_the_manual(stock):
-    with pytest.raises(DirectoryLocked, match='several workers: see "Deploying"'):
+    with pytest.raises(DirectoryLocked, match='a single worker: see "Deploying"'):
         Replicated(Stock, stock.engine.directory)
     assert "\n## Deploying\n" in (ROOT / "docs/engine.md").read_text()
 

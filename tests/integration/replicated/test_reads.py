@@ -58,7 +58,7 @@ def test_the_first_true_result_is_returned_and_waiting_sends_nothing(three, wait
 
 def test_the_function_is_not_called_again_without_a_command(stock, wait_for):
     stock.call(Stock.add, "hat")
-    with pytest.raises(Timeout, match="no true result"):
+    with pytest.raises(Timeout, match=r"timed out before .* a true result"):
         wait_for(stock, pins := Pins(), timeout=1.2)
     assert len(pins.seen) == 1
 

@@ -113,13 +113,13 @@ def test_a_snapshot_that_is_of_no_use_replaces_nothing_and_names_its_cause(tmp_p
         covered = member.engine.applied_index
         for _ in range(20):
             member.call(Maker.add, "hat")
-        with pytest.raises(InvalidArgument, match=f"Maker took no snapshot, since its state cannot be {cause}"):
+        with pytest.raises(InvalidArgument, match=f"snapshot of Maker, because its state cannot be {cause}"):
             member.engine.take_snapshot()
         assert [notice.code for notice in member.engine.status().notices] == ["snapshot_failed"]
         backup = [sys.executable, "-m", "tenure", "backup", tmp_path / "backup", "--admin", admin]
         refused = subprocess.run(backup, capture_output=True, text=True, timeout=HANG_S, check=False)
         assert refused.returncode
-        assert "Maker took no snapshot" in refused.stderr
+        assert "could not take a snapshot of Maker" in refused.stderr
         assert counters(member)["snapshot_index"] < covered
     with Replicated(Maker, tmp_path / "data", config=config) as member:
         assert member.read(left) == {"hat": 22}

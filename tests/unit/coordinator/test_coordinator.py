@@ -202,7 +202,7 @@ def test_an_engine_with_a_part_of_a_lease_provider_is_told_what_it_lacks(caplog)
     engine.lease_duration_ns, engine.applied_index = HOUR, 0
     Coordinator(engine).lease_read()
     assert caplog.messages == [
-        "every read asks a quorum: for a lease, SingleProcessEngine must define register_leader_loss_callback"
+        "every read will need a quorum: to use leases, SingleProcessEngine must define register_leader_loss_callback"
     ]
 
 
@@ -576,5 +576,5 @@ def test_an_engine_that_has_a_machine_is_given_no_other() -> None:
         state_machine = object()
 
     Coordinator(Holding(), machine=Holding.state_machine)
-    with pytest.raises(InvalidArgument, match="leave it out"):
+    with pytest.raises(InvalidArgument, match="omit this argument"):
         Coordinator(Holding(), machine=object())

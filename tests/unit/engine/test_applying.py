@@ -228,7 +228,7 @@ def test_a_snapshot_that_cannot_be_taken_is_none(caplog, wrong):
     machine = Dumped()
     machine.snapshot = wrong
     assert run(machine, (DUMP, None), applied=5) == [("dumped", 5, None)]
-    assert "took no snapshot" in caplog.text
+    assert "could not take a snapshot" in caplog.text
 
 
 def test_bytes_alone_are_a_snapshot_of_one_piece():

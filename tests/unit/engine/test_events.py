@@ -143,7 +143,7 @@ def test_role_changes_failures_and_stalls_are_logged_with_fields(core, lifecycle
 def test_only_a_leader_logs_that_it_has_given_up_leadership(core, lifecycle, caplog, has_led):
     run_events(core, lifecycle, (STALLED, FOLLOWER, 2, 0, int(has_led)))
     assert caplog.records[0].event == "stalled"
-    assert ("leadership was given up" in caplog.text) == has_led
+    assert ("stepped down as leader" in caplog.text) == has_led
 
 
 def test_being_closed_is_not_logged_as_a_failure(core, lifecycle, caplog):

@@ -308,7 +308,7 @@ def test_a_snapshot_that_may_end_with_a_promotion_needs_a_later_command(tmp_path
     entries = [b"", put(b"one", b"1"), None, None]  # a learner came at 3, and votes since 4
     received = old_directory(tmp_path / "received", entries, snapshot=4, received=True, known=[3], voters=(1, 2, 3))
     before = files(received)
-    with pytest.raises(errors.StorageError, match="start the old version of tenure again, write a key"):
+    with pytest.raises(errors.StorageError, match="Start the old version of tenure again, write a key"):
         upgrade(received)
     assert files(received) == before
 

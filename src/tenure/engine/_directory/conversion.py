@@ -29,7 +29,7 @@ def convert_former(directory: str | os.PathLike[str], cluster_id: bytes, member_
         return
     from tenure.engine._directory import first_store  # rarely needed
 
-    logger.warning("%s was written by the first version of tenure: it is being converted", directory)
+    logger.warning("%s was written by the first version of tenure and is being converted", directory)
     upgraded = first_store.upgrade(directory, owner=(cluster_id, member_id))
     if upgraded is not None:
         logger.warning("%s has been converted; the old files are in %s", directory, upgraded.kept)

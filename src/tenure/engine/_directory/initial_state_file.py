@@ -21,5 +21,5 @@ def write(directory: str | Path, pieces: list[bytes], *, sync: bool) -> None:
 
 def read(directory: str | Path) -> list[bytes] | None:
     """Return the snapshot's chunks, or None if the file is missing. Raises `StorageError` if it is damaged."""
-    remedy = "delete it, and start with a new state machine in its original initial state"
+    remedy = "delete it, and start with a new state machine that has the same initial state as before"
     return pieces_file.read(Path(directory) / FILE_NAME, remedy)

@@ -61,7 +61,7 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
             )
         if other is not None and other.refused_there == Handshake.TARGET:
             raise InvalidArgument(
-                f"address: the host at {address} is not member {id} but another member; compare the ids in the "
+                f"address: the host at {address} has a different member id (expected {id}); check the id in its "
                 "settings",
                 field="address",
             )

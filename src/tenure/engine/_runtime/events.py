@@ -143,7 +143,7 @@ class Leadership:
                 member,
                 self._of_group,
                 cause_of_stall(),
-                ", so leadership was given up" if code else "",
+                ", so this member stepped down as leader" if code else "",
                 extra={"event": "stalled", "member": member, "term": term, "group": self._group},
             )
         elif kind == EVENT_SLOW_DISK:

@@ -34,8 +34,8 @@ def health_notices(member: int, groups: Sequence[Mapping[str, int]]) -> tuple[No
             "leader_silent",
             (member, leader),
             f"member {member} has not heard from a leader for more than ten seconds, so its calls time out; its last "
-            f"leader was member {leader}; check that a majority of the voters are running, and that this member was "
-            "not removed",
+            f"leader was member {leader}; check that a majority of the voters are running, and that this member has "
+            "not been removed",
         )
         for leader in sorted({gauges["silent_leader"] for gauges in groups} - {0})
     ]

@@ -220,9 +220,9 @@ def translate(source: Source) -> Translation:
         and not any(entry.kind == NORMAL for entry in source.entries)
     ):
         raise StorageError(
-            f"{source.folder}: cannot tell whether entry {source.command_index} changed the group's members, so other "
-            "members might count versions differently: start the old version of tenure again, write a key, and then "
-            "upgrade; nothing was changed",
+            f"{source.folder}: cannot tell whether entry {source.command_index} changed the group's members, so key "
+            "versions might differ between members after the conversion. Start the old version of tenure again, "
+            "write a key, and then upgrade; nothing was changed",
             path=str(source.folder),
         )
     version = source.command_index if store.timestamp else 0
