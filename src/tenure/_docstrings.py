@@ -16,7 +16,7 @@ REFERENCE = re.compile(r"See\s+`(\w+)\.(\w+)`\.\s*\Z")
 
 
 def completed(docstring: str, original: str) -> str:
-    """Return `docstring` with the details of `original` in place of the reference to it."""
+    """Return `docstring` with its closing "See ..." sentence replaced by the body of the docstring `original`."""
     own = REFERENCE.sub("", inspect.cleandoc(docstring)).rstrip()
     details = inspect.cleandoc(original).partition("\n\n")[2]
     return f"{own}\n\n{details}".rstrip()

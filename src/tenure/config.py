@@ -1,8 +1,8 @@
 """`Config`: the settings of a member, validated once before anything is opened.
 
-Durations are in seconds and sizes in bytes, as their names say. A `Config` is immutable, so members and threads may
-share it. Only this module checks whether a combination of settings is safe: the compiled host trusts what `options`
-gives it.
+Durations are in seconds and sizes in bytes. A `Config` is immutable, so members and threads may share it. This is the
+only place that checks whether a combination of settings is safe: the compiled core uses the result of `Config.options`
+without validating it.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ __all__ = ["CREDENTIAL_FILES", "Config", "UnsafeConfigWarning", "check_listen_ad
 Duration: TypeAlias = "float | timedelta"  # numbers are in seconds
 
 NS = 1_000_000_000
-GRANTS_WANTED_S = 10  # how long a follower keeps requesting grants after a read that it could not serve locally
+GRANTS_WANTED_S = 10  # how long a follower keeps asking for the right to read locally after a read needed it
 MAX_PROMISE_NS = 10 * NS  # caps a member's promise not to vote, even if its leader asks for more
 MAX_RATE_DENOMINATOR = 1000
 # Upper bounds that keep the compiled host's integers from overflowing.
@@ -351,7 +351,7 @@ class Config:
             raise refuse(field, f"{seconds} s is more than {MAX_TICKS} ticks (tick_s is {self.tick_s} s)")
 
     def _fit_frames(self) -> None:
-        """Shrink the default frame size to fit the queue, so that settings written for the first release stay valid."""
+        """Cap the default `max_frame_bytes` at `max_queued_bytes`, so that older configurations stay valid."""
         if self.max_frame_bytes == USUAL_FRAME_BYTES and self.max_queued_bytes >= FORMER_FRAME_BYTES:
             object.__setattr__(self, "max_frame_bytes", min(self.max_queued_bytes, USUAL_FRAME_BYTES))
 
@@ -433,7 +433,7 @@ class Config:
         return STREAM_BYTES if self.max_memory_bytes is None else min(STREAM_BYTES, self.max_memory_bytes // 4)
 
     def options(self) -> dict[str, Any]:
-        """Return the settings under the names that the compiled host uses."""
+        """Return the settings as a dictionary of options for the compiled core."""
         return {
             "election_ticks": self.election_ticks,
             "heartbeat_ticks": self.heartbeat_ticks,

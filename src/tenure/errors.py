@@ -1,13 +1,13 @@
 """tenure's exceptions, which all derive from `TenureError`. docs/errors.md explains how to handle each.
 
-Each class has a `code`, a short name that never changes, and `retryable`, which says whether the same call may succeed
-later. Its attributes carry what a program needs, such as the leader to ask or the damaged file. Every error survives
-pickling.
+Each class has a stable short name, `code`, and a `retryable` flag that says whether the same call may succeed later.
+Other attributes give details, such as the current leader or the path of a damaged file. All errors can be pickled.
 
 A call that raises `Refused` had no effect. A call that raises `OutcomeUnknown` may have taken effect, as may a write
 that was in progress when its member failed or was closed. A `StorageError` stops the member that reported it.
 
-The first paragraph of a docstring says what happened, and the rest what to do: `make reference` copies both.
+In each class docstring, the first paragraph describes the error and the rest gives the remedy. `make reference` copies
+both into the manual.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Any, ClassVar
 
 
 class TenureError(Exception):
-    """The base class of all errors of tenure."""
+    """The base class for all tenure errors."""
 
     code: ClassVar[str] = "error"
     retryable: ClassVar[bool] = False
@@ -59,7 +59,7 @@ class NotLeader(Refused):
 
 
 class LeaseUnavailable(Refused):
-    """No valid lease covers this instant. Never raised; kept for compatibility.
+    """The member does not currently hold a valid lease. Never raised; kept for compatibility.
 
     `try_lease_read()` returns None instead, and `lease_read()` asks a quorum.
     """
@@ -69,9 +69,9 @@ class LeaseUnavailable(Refused):
 
 
 class ClockUnavailable(LeaseUnavailable):
-    """The clock for leases cannot be read. Never raised; kept for compatibility.
+    """The clock used to time leases cannot be read. Never raised; kept for compatibility.
 
-    A member without that clock holds no lease, and every read asks a quorum.
+    A member that cannot read this clock does not use leases, and confirms every read with a quorum instead.
     """
 
     code = "clock_unavailable"
@@ -129,8 +129,8 @@ class Compacted(Refused):
 class SpansGroups(Refused):
     """A transaction or a call uses keys from more than one group. Nothing was changed.
 
-    Put the same `{tag}` in keys that you change together, so that they belong to one group. `groups` is the number of
-    groups.
+    Put the same `{tag}` in keys that you change together, so that they belong to one group. The `groups` attribute
+    says how many groups the call involved.
     """
 
     code = "spans_groups"
@@ -257,7 +257,7 @@ class UnknownMember(InvalidArgument):
 
 
 class AlreadyMember(InvalidArgument):
-    """The id belongs to a member, or belonged to one that was removed.
+    """This id is already used by a current or former member.
 
     Choose an id that has never been used. `id` is the id that you passed.
     """
@@ -413,10 +413,10 @@ class StateDiverged(MemberFailed):
 
 
 class Unauthorized(Refused):
-    """The admin token or the Redis password is missing or wrong, or PostgreSQL refuses the role.
+    """The admin token or the Redis password is missing or wrong, or PostgreSQL denied access to the database user.
 
-    For the admin endpoint, pass `--token-file` or set `TENURE_ADMIN_TOKEN`. For a Redis address, give the password in
-    the URL, in `TENURE_REDIS_PASSWORD` or to `tenure.connect`. For PostgreSQL, do what the message says.
+    For the admin endpoint, pass `--token-file` or set `TENURE_ADMIN_TOKEN`. For a Redis address, put the password in
+    the URL or in `TENURE_REDIS_PASSWORD`, or pass it to `tenure.connect`. For PostgreSQL, follow the message's advice.
     """
 
     code = "unauthorized"
@@ -497,7 +497,7 @@ class ForeignCluster(StorageError):
 
 
 class NewerFormat(StorageError):
-    """This directory, or this store in PostgreSQL, was written by a newer version of tenure.
+    """The data directory or PostgreSQL store was written by a newer version of tenure.
 
     Start the member with the newer version. `found` is the format of the data, and `supported` is the newest format
     that this version can read.

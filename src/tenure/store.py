@@ -41,7 +41,7 @@ class Store(KeyValue):
     A store has all the methods of `KeyValue`. Their asyncio versions are available through `aio`.
 
     Attributes:
-        engine: the member's `NativeEngine`, for status, membership and leadership. Not available on a connection.
+        engine: the member's `NativeEngine`, for status, membership and leadership. Not available with `tenure.connect`.
         coordinator: provides commands and read fences, for code that reads the state machine directly. Only available
             if the store has its own, unshared member.
 
@@ -52,7 +52,7 @@ class Store(KeyValue):
     coordinator: Coordinator
     # The next two attributes are set by `tenure.open`.
     _before_close: Callable[[], None] | None = None  # stops whatever depends on the member; idempotent
-    _lasting_handle: Callable[[], ReadHandle] | None = None  # its result stays valid if the member is reopened
+    _lasting_handle: Callable[[], ReadHandle] | None = None  # returns a handle that survives reopening the member
 
     def __init__(self, engine: NativeEngine) -> None:
         """Take ownership of `engine`, whose state machine must be a `KeyValueMachine`.
@@ -83,7 +83,7 @@ class Store(KeyValue):
         return os.getpid()
 
     def of(self, key: Key) -> KeyValue:
-        """Return the store of the group that owns `key`. With one group, that is this store.
+        """Return a store restricted to the group that owns `key`. A single-group store returns itself.
 
         If there are several groups, you must use this method for snapshots, watches, settings and schedules. The
         returned store raises `SpansGroups` for keys, locks and limits that belong to other groups. See docs/groups.md.

@@ -9,10 +9,12 @@ Terms used throughout the package:
 - A *fence* waits until the replica reflects every acknowledged write, so that the reads after it are linearizable.
 - A *lease* is the leader's right to answer such reads from memory without waiting. A *grant* gives a follower the same
   right. A lease or grant *covers* the reads that it allows.
-- To *pin* a state is to keep it readable while later writes are applied. A *version* numbers these states.
+- To *pin* a state is to keep it readable while later writes are applied. Each state has a number, its *version*.
 - `UNDECIDED` is the result of a read from memory that cannot be answered without waiting.
-- The *background thread* is the one thread of a process that runs tenure's own tasks. See `Background`.
-- A *notifier* (`Notifier`) wakes the threads and tasks that wait for a condition.
+- The *background thread* runs tenure's internal tasks. There is one per process; see `Background`.
+- A *notifier* (`Notifier`) wakes threads and tasks that are waiting for a condition.
 - `here[0]` is true in the process that created an object, and false in a forked child.
-- A *deadline* is a time on the `now_s` clock. Releases are named by their commits, such as 3757888 and 01a181e4.
+- A *deadline* is a time on the monotonic clock `now_s`.
+
+Older releases of tenure are identified by commit hash, such as 3757888 and 01a181e4.
 """

@@ -1,7 +1,7 @@
-"""`Activity`: counters of cache, rate-limit and lock events, kept for the metrics of one store in this process.
+"""`Activity`: counts cache, rate-limit and lock events for a store's metrics. Each process counts separately.
 
-The counters are thread-safe and lock-free, so a caller can be interrupted at any point. A forked child starts at zero.
-A *role* is a lock that is used to elect one process.
+The counters are thread-safe and lock-free, so interrupting an update cannot cause a deadlock. They restart at zero in a
+forked child. A *role* is a lock used for leader election among processes.
 """
 
 from __future__ import annotations
@@ -32,7 +32,8 @@ class Activity:
         lock_wait_us: the total duration of those attempts.
         lock_timeouts: attempts that timed out because another client held the lock.
         locks_lost: locks and roles that were lost while the code that they protect was running.
-        posted_limits: the limits whose refusals were reported to the group in this period, and when the period ends.
+        posted_limits: the rate limits already reported to the group as rejecting requests, and the time at which that
+            set is reset.
     """
 
     def __init__(self) -> None:

@@ -1,8 +1,8 @@
 """Stores *marks*, which record whether the keys in a cache's database may be evicted. Thread-safe.
 
-A leader running release 01a181e4 refuses to store these marks, and ignores any that are already stored. That release
-has an older kind of mark, which permanently restricts eviction to the marked databases. The older mark is therefore
-only sent after such a leader has rejected a cache write.
+A leader on the older release 01a181e4 rejects new marks and ignores existing ones. It supports only a legacy mark,
+which has a permanent side effect: unmarked databases are no longer subject to eviction. The legacy mark is therefore
+a last resort, sent only after such a leader has rejected a cache write.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ def is_accepted(backend: Backend, request: bytes, timeout_s: float | None) -> bo
 
 
 def mark(backend: Backend, database: int, evictable: bool | None, timeout_s: float | None) -> None:
-    """Record whether `database` is evictable. `evictable=None` means yes, unless an earlier mark says no.
+    """Record whether `database` is evictable. None makes it evictable unless it is already marked otherwise.
 
-    A process sends each mark once. If it is rejected, the first call after `ASK_AGAIN_S` seconds tries again.
+    Each process sends a given mark only once. A rejected mark is retried on the first call after `ASK_AGAIN_S` seconds.
     """
     if is_due(backend, database, evictable):
         request = commands.mark_evictable(database, CHOICES[evictable])
@@ -80,7 +80,8 @@ def mark_for_older_leader(backend: Backend, database: int, timeout_s: float | No
     """
     try:
         commands.outcome(spans.send(backend, commands.mark_evictable(database, b"?"), timeout_s))
-    except InvalidArgument as error:  # newer leaders reject the value "?", not the number of arguments
+    except InvalidArgument as error:
+        # The "?" is a probe: release 01a181e4 complains about the argument count, newer ones about the value.
         if "wrong number of arguments" in str(error):
             return is_accepted(backend, commands.mark_evictable(database), timeout_s)
     return False

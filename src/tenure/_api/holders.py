@@ -1,8 +1,8 @@
 """Lists held locks and identifies the processes that hold them.
 
-A holder sends a *note*, which the Raft group keeps with the lock. Its first line is `pid@host`, and the rest is the
-*remark*. A *notice* is a lock that nobody waits for. It only publishes its name and its note, to report a process's
-problem to operators.
+Each holder attaches a *note* to its lock. The note's first line is `pid@host`, and any further text is the *remark*.
+Processes also use locks to report problems to operators. Such a lock is called a *notice*: nothing waits for it, and it
+exists only so that its name and note appear in the list.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ MAX_NOTE = 1000
 class LockOwner:
     """The process that holds a lock.
 
-    `host`, `pid` and `since` are None if that process or the leader runs release 3757888 or an earlier one.
+    `host`, `pid` and `since` are None if the holder or the leader is on an old version of tenure (3757888 or earlier).
 
     Attributes:
         token: the holder's fencing token.
@@ -64,7 +64,7 @@ class Held(NamedTuple):
 
     @property
     def is_revoked(self) -> bool:
-        """Whether the holder was revoked, so that the group refuses its renewals."""
+        """Whether the lock has been revoked, in which case its holder can no longer renew it."""
         return self.remark.rpartition("\n")[2] == "revoked"
 
 
@@ -76,7 +76,7 @@ def holders_command(first: bytes = b"", end: bytes = b"") -> list[bytes]:
 def notice_request(kind: int, name: bytes, ttl_s: float = 0, note: bytes = b"") -> bytes:
     """Build the request that publishes (`locks.TAKE`) or removes (`locks.GIVE_BACK`) a notice.
 
-    The id that identifies the lock's holder is a hash of the name, so all processes share one notice.
+    The holder id is derived from `name`, so all processes count as the same holder and share one notice.
     """
     holder = int.from_bytes(hashlib.sha256(name).digest()[:8])
     return locks.encode(kind, name, holder, int(ttl_s * 1000), 0, note)

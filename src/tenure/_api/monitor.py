@@ -44,7 +44,7 @@ class Overview(NamedTuple):
     Attributes:
         headline: the backend's state, in a few words.
         facts: a short table of labels and values.
-        needs_attention: whether the headline is a warning. The page itself detects a store that does not answer.
+        needs_attention: whether to show the headline as a warning. The page checks for outages separately.
     """
 
     headline: str
@@ -72,7 +72,7 @@ class Monitor(Generic[B]):
         self.backend = backend
 
     def diagnosis(self) -> str:
-        """Return why calls get no answer, as a suffix for an error message; "" if unknown. May block briefly."""
+        """Return an error message suffix that explains why calls go unanswered, or "" if unknown. May block briefly."""
         return ""
 
     def notices(self) -> Mapping[str, str]:

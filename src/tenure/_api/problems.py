@@ -1,6 +1,6 @@
-"""Publishes the problems of running processes in the Raft group, so that the status and the metrics can show them.
+"""Lets processes report problems through the Raft group, for display in status output and metrics.
 
-A problem is stored as a *notice*: a lock that no client waits for, with the message in its note. Because a notice is
+A problem is stored as a *notice*: a lock that no client waits for, with the message attached. Because a notice is
 not a key, it can be written even if the store is full, and it expires once the reporting processes have exited. The
 holder id is derived from the lock's name, so all processes with the same problem share one notice.
 
@@ -108,7 +108,8 @@ def log(logger: logging.Logger, level: int, message: str, *arguments: object, **
     record = partial(logger.log, level, message, *arguments, **options)
     if not background().is_current_thread():
         record()
-    elif asyncio._get_running_loop() is None:  # called by a finalizer in a stand-in for the background thread
+    elif asyncio._get_running_loop() is None:
+        # Called from a finalizer while another thread is temporarily acting as the background thread.
         background().post(board().log_aside, record)
     else:
         board().log_aside(record)

@@ -1,7 +1,7 @@
-"""Marks a request as a retry, which is sent while the outcome of an earlier copy is still unknown.
+"""Flags a request as a retry when it is resent while the outcome of the original is unknown.
 
-The earlier copy may still arrive, so the leader stores its answer to a marked request even if nothing changed, and
-gives the same answer to every other copy. A request is marked by padding one of its varints. See
+The original may still arrive, so the leader stores its answer to a flagged request even if the request changed nothing,
+and returns that answer for any duplicate. The flag is encoded by padding one of the request's varints. See
 `_store/deduplication.pxd` and `_store/locks.pxd` for the formats.
 """
 

@@ -49,7 +49,7 @@ class RoutedKeyValue(KeyValue):
         return OneGroup(self._groups, key, part)
 
     def of(self, key: Key) -> KeyValue:
-        """Return the store of the group that owns `key`. Its calls raise `SpansGroups` for a key of another group."""
+        """Return a store restricted to the group that owns `key`. It raises `SpansGroups` for keys in other groups."""
         owner = self._groups.owner_of(key)
         if owner not in self._views:
             self._views.setdefault(owner, self._new_view(key, self._parts[owner]))

@@ -1,9 +1,9 @@
-"""`Session`: numbers writes, so that a write that is resent after a lost answer is executed only once.
+"""`Session`: assigns sequence numbers to writes, so that a retried write is executed only once.
 
-A *numbered* request carries the session's random id and a sequence number. The leader keeps its answer to such a
-request if it changed something, and a retry gets the same answer. Each request also carries the lowest number that the
-session still waits for, and the leader drops earlier answers. The last answers are dropped by the session's closing
-request (`last_word`), or some minutes after the session's end.
+A *numbered* request carries the session's random id and a sequence number. If the request changes any data, the leader
+stores the answer and returns it again for a retry. Each request also carries the session's lowest outstanding number,
+which lets the leader discard older answers. Any remaining answers are discarded by the session's closing request
+(`last_word`), or a few minutes after the session ends.
 """
 
 from __future__ import annotations

@@ -13,9 +13,9 @@ __all__ = ["MovedModules", "moved_module"]
 
 
 class SplitModule(ModuleType):
-    """Stands in for a module that was split, forwarding assignments to its successors so that `mock.patch` works.
+    """Stands in for a module that was split up, and forwards assignments so that `mock.patch` keeps working.
 
-    Every successor gets the assignment, because their code used to share one namespace.
+    Each assignment goes to all of the new modules, because their code used to share one namespace.
     """
 
     def __setattr__(self, name: str, value: object) -> None:
@@ -46,7 +46,7 @@ class MovedModules:
         """Let Python create an empty module."""
 
     def exec_module(self, module: ModuleType) -> None:
-        """Alias the module to its successor so that `mock.patch` works, or copy the names from a tuple of them."""
+        """Make `module` an alias of its replacement. If `MOVED` lists a tuple of modules, copy their names instead."""
         successors = MOVED[module.__name__]
         if isinstance(successors, str):
             sys.modules[module.__name__] = import_module(successors)

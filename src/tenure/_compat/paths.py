@@ -1,10 +1,10 @@
 """Maps the modules of earlier releases to their current paths. `setup.py` reads this file, so it has no imports.
 
-A string makes the old module an alias. A tuple fills the old module with the names from each listed module; use one if
-the module was split, was a package, or has entries in `RENAMED`.
+If the value is a string, the old module becomes an alias of that module. If it is a tuple, the old module is filled
+with the names from each listed module. Use a tuple if the module was split, was a package, or has entries in `RENAMED`.
 """
 
-# Modules that appear in the recordings in `tests/surface`. Wheels include a stub for each, for type checkers.
+# Modules in the API snapshots of past releases (`tests/surface`). Wheels include a type stub for each.
 RECORDED: dict[str, str | tuple[str, ...]] = {
     "tenure.coordinator.keyvalue": (
         "tenure._api.keyvalue",

@@ -16,7 +16,7 @@ def pickled_as_part_of(module: str) -> Callable[[T], T]:
     """Make `pickle` record a class or function as belonging to `module`, which must export it."""
 
     def rename(named: T) -> T:
-        if isinstance(named, type):  # its annotations would otherwise be looked up in that module
+        if isinstance(named, type):  # resolve the annotations now, while `__module__` still names the real module
             named.__annotations__ = get_type_hints(named)
         named.__module__ = module
         return named

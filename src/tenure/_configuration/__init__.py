@@ -1,1 +1,1 @@
-"""Parses the store location, settings file and environment variables for `tenure.open` and the commands."""
+"""Parses the store location, settings file and environment variables for `tenure.open` and the CLI."""

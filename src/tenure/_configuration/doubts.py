@@ -33,7 +33,7 @@ collector: ContextVar[list[str] | None] = ContextVar("collector", default=None)
 
 
 def report(message: str, level: int = logging.WARNING) -> None:
-    """Log a message, or add it to the caller's collection."""
+    """Log a message, or append it to the list if called inside a `collected()` block."""
     if (messages := collector.get()) is None:
         logger.log(level, "%s", message)
     elif message not in messages:

@@ -1,7 +1,7 @@
-"""Prevents commands from starting a member of a multi-member group without its data.
+"""Prevents CLI commands from starting a member of a multi-member group with an empty data directory.
 
-A command often gets a server's environment variables but not its volume. The leader would mistake the empty directory
-for a lost disk, replace the member, and then reject the real one.
+Commands are often run with a server's environment variables but without its data volume. The leader would conclude that
+the member had lost its disk, accept the empty one as its replacement, and then reject the real one.
 
 However, `tenure run-schedules` may be one of a new group's first members, so it starts its member if no peer reports an
 existing group. Since the peers might just be down, this start is *tentative*: a marker file says that the directory
@@ -127,12 +127,12 @@ class Guard:
         mark = Path(member.directory, TENTATIVE)
         with probe, contextlib.suppress(Closed):
             while mark.exists():
-                sees_group = (
-                    probe.sees_group()
-                )  # must come before the status: founders get a term before a group exists
+                # Probe before reading the status: if this member helped found the group, its term is nonzero by then.
+                sees_group = probe.sees_group()
                 with contextlib.suppress(Timeout):  # another process is taking over the member
                     status = store.engine.status()
-                    is_replacing = status.member_id != member.id  # a fast replacement leaves no notice
+                    # Check the id too, because a replacement can finish before its notice is seen.
+                    is_replacing = status.member_id != member.id
                     is_late = is_replacing or (sees_group and not status.term)
                     if is_late or TOO_LATE.intersection(notice.code for notice in status.notices):
                         self.refusal = member.refusal(self.remedy)
@@ -143,11 +143,11 @@ class Guard:
                 time.sleep(POLL_S)
 
 
-guards: list[Guard] = []  # holds a guard only if this process runs a guarded command
+guards: list[Guard] = []  # empty unless a CLI command has installed a guard
 
 
 def start_guarded(directory: str, arguments: MemberArguments, start: Callable[[], S]) -> S:
-    """Return the store that `start` opens, unless this process is a command that must not start its member."""
+    """Open a store by calling `start`. If the member has peers but no data, an installed `Guard` may refuse."""
     if (member := empty_member(directory, arguments)) is None:
         return start()
     if guards:

@@ -73,7 +73,10 @@ def by_group(members: Members) -> tuple[Members, ...]:
 
 
 def layout_of(members: Members, member_id: int, in_file: object, in_flag: str | None) -> Layout | None:
-    """Return the layout, or None for a single group. `in_file` and `in_flag` are the two sources of `cluster`."""
+    """Return the layout, or None for a single-group store.
+
+    `in_file` and `in_flag` are the values of `cluster` from the settings file and the command line.
+    """
     if not (groups := by_group(members)):
         return None
     share = Share(members[member_id].group or 0, len(groups))

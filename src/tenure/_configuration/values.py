@@ -60,8 +60,9 @@ JOINED_URL = "is a URL, but the program has joined it to a folder path: pass the
 
 @dataclasses.dataclass(frozen=True)
 class Directory:
-    """A member's directory. Environment variables only apply to the one in `TENURE_URL`, as a program may open others.
+    """A member's data directory.
 
+    A program may open several, so environment variables apply only to the directory named in `TENURE_URL`.
     `is_respelled` is true if the program refers to that directory by a different path. Release 01a181e4 ignored the
     variables in that case, so the directory may hold a store that was created without them.
     """
@@ -72,7 +73,7 @@ class Directory:
 
 
 class AnchoredPath(str):
-    """A relative `TENURE_URL` resolved against a project folder. Matches `TENURE_URL` from any working directory."""
+    """Marks a path as `TENURE_URL` resolved against a project folder, so it is recognised in any working directory."""
 
     __slots__ = ()
 
@@ -129,7 +130,7 @@ def location_of(value: Value | None) -> Location:
 
 
 def anchors_variable(path: str | os.PathLike[str], folder: object) -> bool:
-    """Whether `path` is a different spelling of the path that `TENURE_URL` gives relative to `folder`."""
+    """Whether `path` is written differently from `TENURE_URL`, but names the same place as `folder / TENURE_URL`."""
     typed, given = os.environ.get(URL_VARIABLE, ""), os.fsdecode(path)
     if not unquoted(typed) or unquoted(given) == unquoted(typed) or not isinstance(folder, str | os.PathLike):
         return False

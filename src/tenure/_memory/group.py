@@ -28,7 +28,7 @@ class Machine(Protocol):
         """Advance the group's clock."""
 
     def catch_up(self, now_ms: int) -> dict[int, bytes]:
-        """Remove what has expired. Return the answers to the requests whose wait has ended, by ticket."""
+        """Remove expired keys and locks. Return answers for any waiting requests that are now done, keyed by ticket."""
 
     def offer(self, ticket: int, request: bytes, now_ms: int) -> bytes | None:
         """Evaluate a request and return its answer, or None if it has to wait. Call `catch_up(now_ms)` first."""
@@ -60,7 +60,7 @@ class Group(Generic[M]):
         return under_lock(self._lock, caught_up)
 
     def catch_up(self) -> None:
-        """Remove what has expired, and answer the requests whose wait has ended."""
+        """Remove expired keys and locks, and answer any waiting requests that are now done."""
         self.look(lambda _: None)
 
     def advance(self, by_ms: int) -> None:

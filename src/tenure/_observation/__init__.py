@@ -1,1 +1,1 @@
-"""Reports on the service that uses a store. Needs only a `Backend`, so it also works without compiled code."""
+"""Status reports and metrics about an application's use of a store. This package works without compiled code."""

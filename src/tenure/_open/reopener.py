@@ -1,6 +1,7 @@
 """`Reopener`: reopens the member of an unshared store after a transient failure.
 
-Its thread runs only from the failure until the member is back. Shared stores are reopened by their holder instead.
+A thread is started when the member fails, and exits once it has been reopened. Shared stores do not use this module:
+there, the process that runs the member handles reopening.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ class Reopener:
             self._close_endpoint()
 
     def _open_again(self, store: Store) -> None:
-        """Close the failed member if it is still open, and open the next one."""
+        """Close the failed member if it is still open, and open its replacement."""
         if self._close_endpoint is not None:
             self._close_endpoint()
         store.engine._close_for_successor()

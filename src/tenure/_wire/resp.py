@@ -1,4 +1,4 @@
-"""Encodes commands and replies in RESP, the protocol of Redis."""
+"""Encodes commands and replies in RESP, the Redis wire protocol."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Varints: unsigned integers with seven bits in each byte, lowest first. A set top bit means that a byte follows.
+"""Varints: unsigned integers encoded seven bits per byte, least significant first. The top bit is a continuation flag.
 
 `_store/tree/codec.pxd` has the compiled counterpart.
 """
@@ -39,5 +39,5 @@ def decode_varint(data: bytes, offset: int = 0) -> tuple[int, int]:
 
 
 def pad_varint(data: bytes) -> bytes:
-    """Lengthen the varint at the end of `data` by one byte, without changing its value. Requests use that as a flag."""
+    """Pad the varint at the end of `data` with an extra byte, keeping its value. Requests use the padding as a flag."""
     return data[:-1] + bytes((data[-1] | 0x80, 0))

@@ -1,4 +1,4 @@
-"""Reports when a call's result on this member differs from what its caller received. The member keeps running."""
+"""Reports when this member computes a different result for a call than the caller received. This is not fatal."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ logger = get_logger("tenure.replicated")
 
 
 class Agreement:
-    """Records mismatched results for the apply thread. Any thread may read `notices`.
+    """Records result mismatches found by the apply thread. Any thread may read `notices`.
 
     Attributes:
         member_id: the id shown in messages.
-        is_strict: whether a mismatch raises. Set during a replay that can be abandoned.
-        notices: the notice for the first mismatch, which stays until a restart.
+        is_strict: whether a mismatch raises an exception. Set during a log replay that is allowed to fail.
+        notices: an operator notice about the first mismatch, kept until the member restarts.
     """
 
     def __init__(self, class_name: str) -> None:

@@ -1,7 +1,7 @@
 """Announces this member's commands to the group, and checks that all members support a call.
 
-A member that lacks a committed command stops, so the caller checks before it proposes. A member is included in the
-check from its first announcement until it is removed, even while it is down.
+A member stops if it has to apply a command that its class does not define, so each call is checked before it is
+proposed. The check covers every current member that has ever announced its commands, including members that are down.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ MAX_SHAPES = 4096
 
 
 class Announcements:
-    """Announces this member from a background thread, and validates calls. Thread-safe.
+    """Announces this member's commands from a background thread, and validates calls. Thread-safe.
 
     Attributes:
         is_ready: whether this member has applied its own announcement, so that every attribute has its initial value.
@@ -47,7 +47,7 @@ class Announcements:
         self._machine = machine
         self._ended = Notifier()
         self._error: TenureError | None = None
-        # A cache, valid for one value of `last_announced`.
+        # Caches the results of `check`. Valid until the machine's `last_announced` changes.
         self._allowed: tuple[object, dict[Shape, CallForm]] = (None, {})
         self.is_ready = False
         threading.Thread(target=self._run, name="tenure-announce", daemon=True).start()
@@ -72,7 +72,7 @@ class Announcements:
         engine = self._engine
         try:
             engine.linearizable_read()
-            member_id = engine.member_id  # a member that has lost its disk has a new id by now
+            member_id = engine.member_id  # read this only now: a member that lost its disk rejoins under a new id
             engine.propose(self._machine.announcement(member_id), repeatable=True)
         except TenureError as error:
             if error.retryable or isinstance(error, OutcomeUnknown):
@@ -143,7 +143,7 @@ class Announcements:
         return self._machine.last_announced
 
     def check(self, name: str, shape: Shape, announced: Announced) -> CallForm:
-        """Raise `CommandUnavailable` unless all members accept the call, given the result of `current`."""
+        """Raise `CommandUnavailable` unless every member supports the call. `announced` comes from `current`."""
         if ids := self._members_among(lacking(announced, name, shape)):
             raise CommandUnavailable(
                 f"the command {name} is missing on {named(ids)}, or takes different arguments there: deploy the same "

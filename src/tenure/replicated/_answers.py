@@ -1,12 +1,13 @@
 """Deduplicates requests, so that each takes effect once even if it appears in the log several times.
 
-A caller uses a *slot*, a random number, for one request at a time, and numbers the requests of that slot. The table has
-each slot's last number and answer. A request also carries a log index that was applied before it was first sent:
+Each request has a *slot* (a random id, used for one request at a time) and a sequence number within that slot. The
+table stores the latest number and answer for each slot, and evicts the oldest slot when it is full. The *horizon* is
+the highest log index of any evicted request.
 
-    that index < the index of every copy;  horizon = the highest index of a request whose slot was dropped
-
-So a request with an unknown slot cannot have run if its index is at least the horizon. Otherwise it may have run, and
-is rejected as too old. This decision depends only on counts, because pickle sizes may differ between members.
+A request also carries `after_index`, a log index that had been applied before the request was first sent, so every copy
+of the request comes later in the log. If its slot is unknown and `after_index >= horizon`, the request must be new.
+If `after_index` is lower, it may already have run, and is rejected as too old. Slots are evicted by count and never by
+size, because pickle sizes may differ between members.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
 """Saves, restores and initialises the attributes of the user's object.
 
-An attribute gets its initial value from the first announcement in the log that has one. Until then, the value from this
-member's own `__init__` stands in for it, since the member may replay older commands. Snapshots leave such a placeholder
-out, unless a command has changed it.
+At startup, each member writes an *announcement* to the log, proposing initial values for its attributes. The first
+value announced for an attribute wins. Until then, the value from this member's own `__init__` serves as a placeholder,
+so that older commands can be replayed. Snapshots omit a placeholder unless a command has changed it.
 
-The object keeps its identity through a restore, and no pickle names its class. Only the apply thread changes anything.
+Snapshots are restored into the existing object, and never refer to its class by name. Only the apply thread modifies
+the object.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ __all__ = ["Attributes", "InitialValues", "replicated_object"]  # stored pickles
 
 logger = get_logger("tenure.replicated")
 
-# The names of some attributes, and one pickle of their values, so that they can share objects.
+# Attribute names and their values. The values are pickled together to preserve shared references.
 InitialValues: TypeAlias = tuple[tuple[str, ...], bytes]
 
 
@@ -44,7 +45,7 @@ class Attributes:
     def __init__(self, owner: object) -> None:
         """Take ownership of a new object. Raises `InvalidArgument` if its state cannot be replicated."""
         check_layout(owner)
-        self._local_names = check_local_names(owner)  # each is removed once it has been reported
+        self._local_names = check_local_names(owner)  # `_report_hidden` removes each name that it warns about
         self.owner = owner
         self.of_class: ClassAttributes | None = None
         self._placeholders = {name: self._pickled_attribute(name) for name in vars(owner)}
@@ -151,7 +152,7 @@ class Attributes:
 
 
 def check_local_names(owner: object) -> frozenset[str]:
-    """Return the class's local names. Raises if one is also an instance attribute, since those are always state."""
+    """Return the names marked with `@local`. Raises if any is an instance attribute, as those are always replicated."""
     cls = type(owner)
     names = local_names(cls, cls)
     if own := sorted(names.intersection(vars(owner))):

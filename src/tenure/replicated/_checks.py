@@ -1,8 +1,9 @@
 """Embeds a checksum of the caller's previous answer in each request number, to detect members that diverge.
 
-    number = MARK | count << CHECK_BITS | check;  check = 22 bits of a CRC, then 2 for the kind of answer; 0 = unknown
+    number = MARK | count << CHECK_BITS | check
 
-Numbers only have to increase within a slot, so earlier releases, which count from 1, just see a large number.
+`check` is a 22-bit CRC followed by 2 bits for the kind of answer, or 0 if the previous answer is unknown. This is
+compatible with older releases, which only require each caller's request numbers to increase.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ def contradicts(number: int, last_number: int, last_answer: bytes) -> bool:
 
 
 def differs(check: int, answer: bytes) -> bool:
-    """Whether an answer certainly differs from the one that `check` describes."""
+    """Whether `answer` is definitely not the answer from which the checksum `check` was computed."""
     own = check_of(answer)
     if own == check or not own or not check:
         return False
@@ -57,7 +58,7 @@ def differs(check: int, answer: bytes) -> bool:
 
 
 def is_scalar(result: bytes) -> bool:
-    """Whether `result` pickles a value that has only one encoding, unlike sets, tuples and NaN. Unpickles nothing."""
+    """Check, without unpickling, whether `result` holds a scalar with a unique encoding (not a set, tuple or NaN)."""
     if len(result) > MAX_BYTES:
         return False
     steps = ((opcode.name, value) for opcode, value, _ in pickletools.genops(result) if opcode.name not in FRAMING)

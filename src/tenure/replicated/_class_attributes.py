@@ -1,11 +1,12 @@
 """Replicates state that commands keep in the user's class or its bases rather than in the instance.
 
-An attribute becomes state once it differs from its value when the member opened. This is checked only on snapshot,
-restore and close. An unchanged attribute is a constant, which a deployment may change. A cache cannot be told apart
-from real data, so a warning names each attribute that becomes state. A `local` attribute is ignored.
+A class attribute joins the replicated state once its value differs from the one it had when the member was opened.
+Values are compared only on snapshot, restore and close. Unchanged attributes are treated as constants, so new code can
+redefine them. Because a cache looks just like real data, a warning is logged for each attribute that joins the state.
+Attributes marked with `@local` are ignored.
 
-A class belongs to the whole process. If several members share it, its attributes cannot be replicated. Neither can
-module globals or the attributes of other classes, which callers may change as well. Changes to these are only reported.
+If several members in one process use the same class, its attributes cannot be replicated. Neither can module globals or
+attributes of other classes, since code outside commands may also modify them. Such changes are only logged.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ Stored: TypeAlias = dict[tuple[str, str], tuple[object, ...]]
 
 MISSING = object()
 FRAMES_AT_CLOSE = 16  # pickle frames of 64 KiB; larger attributes are not compared on close
-SLOW_S = 0.01  # a comparison that takes this much CPU time is slow
+SLOW_S = 0.01  # the CPU time at which comparing an attribute counts as slow
 SHARED = "several members in this process share the class"
 
 open_ones = PerProcess(weakref.WeakSet["ClassAttributes"])
@@ -55,7 +56,7 @@ left_behind: weakref.WeakKeyDictionary[type, dict[str, tuple[object, Sample]]] =
 class Sample(NamedTuple):
     """An attribute's value at one moment.
 
-    `data` is the pickled value. If there is no pickle, comparing `outline` still detects some changes.
+    `data` is the pickled value. If that is None, `outline` holds a rough summary that can detect some changes.
     """
 
     value: object
@@ -107,7 +108,7 @@ class ClassAttributes:
     """Tracks the class attributes that one member uses. Not thread-safe."""
 
     def __init__(self, owner: object, reach: Reach, member_id: int) -> None:
-        """Undo the changes that closed members left behind, then record the initial values."""
+        """Undo changes made by members that ran earlier in this process, then record the initial values."""
         self._owner = owner
         self._assigned = None if reach.assigns_by_text else set(reach.assigned)  # None if any name may be assigned
         self._member_id = member_id
@@ -138,11 +139,11 @@ class ClassAttributes:
 
     @property
     def is_whole(self) -> bool:
-        """Whether snapshots capture every change that may be state."""
+        """Whether snapshots are complete, meaning that no change was found that they cannot capture."""
         return not self._reported and not self._has_copied_sentinel
 
     def check_sentinels(self, stored_classes: Iterable[type]) -> None:
-        """Report a snapshot that may have a copy of a constant such as `FREE = object()`."""
+        """Log an error if a snapshot may contain a sentinel like `FREE = object()`, which would lose its identity."""
         had_copied, self._has_copied_sentinel = self._has_copied_sentinel, False
         if self._sentinels and object in stored_classes:
             self._has_copied_sentinel = True
@@ -262,7 +263,7 @@ class ClassAttributes:
         )
 
     def changed(self, between_frames: Callable[[], None] | None) -> Stored:
-        """Return the attributes that are state. `between_frames` is called after each frame of their pickles."""
+        """Return the class attributes to store in a snapshot. `between_frames` is called after each pickle frame."""
         stored: Stored = {}
         for (cls, name), now in self._replicable_changes(between_frames):
             is_added = cls is type(self._owner) and self._initial.get((cls, name), ABSENT) is ABSENT

@@ -1,6 +1,6 @@
 """Marks methods as commands, and checks calls against their signatures.
 
-Members of different versions compare parameters, so those are described by plain tuples.
+Signatures are represented as plain tuples, because they are exchanged between members that may run different versions.
 """
 
 from __future__ import annotations

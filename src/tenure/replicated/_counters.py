@@ -1,4 +1,7 @@
-"""Finds `itertools.count` objects used by a `default_factory`. Snapshots omit them, so their numbers would repeat."""
+"""Finds `itertools.count` objects used by a `default_factory`.
+
+Such counters are not saved in snapshots, so they would produce duplicate numbers after a restart.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +30,11 @@ class FieldCounter:
 
 
 def field_counters(classes: Iterable[type], root: type, known: Iterable[object]) -> list[FieldCounter]:
-    """Return the counters of the classes' fields, except those among the values in `known`."""
+    """Return the counters used by the fields of `classes`, skipping any that are already in `known`."""
     seen, counters = {id(counter_of(value)) for value in known}, []
     for cls in classes:
         fields = None
-        with contextlib.suppress(Exception):  # an odd class must not keep a member from starting
+        with contextlib.suppress(Exception):  # failing to inspect a class must not prevent startup
             fields = fields_of(cls)
         for field in fields or ():
             for counter in counters_behind(field.factory, root):

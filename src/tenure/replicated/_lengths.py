@@ -1,7 +1,7 @@
 """Detects reads that accidentally modify the state, such as a lookup in a `defaultdict`.
 
 Such a read changes the state on one member only. The apply thread compares the attributes' lengths before and after
-readers run, so the check costs reads nothing.
+readers run, so the check adds no overhead to the reads themselves.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The fast path for unpickling calls and answers. Anything unusual falls back to a `Reader`.
 
-A caller's thread wakes with cold caches, which makes each Python frame costly, so the common case is one function.
-pickle uses its caller's `__import__`; this module overrides it to leave the fast path instead of waiting for an import.
+The common case is inlined into one function, because Python calls are slow in a thread that has just woken up with cold
+CPU caches. pickle uses the `__import__` of the calling module, which is overridden here to abort the fast path rather
+than block on an import.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Encodes and decodes a call's answer. The first byte marks it as a result, a refusal or a declared exception.
 
-An exception may have any constructor, so its attributes are sent instead. They are pickled separately, so that one
-failure does not lose the rest. An answer goes only to its caller, so release 3dd9f532 never reads a declared exception.
+An exception's constructor can have any signature, so exceptions are sent as a set of attributes. Each attribute is
+pickled separately, so an unpicklable one does not affect the rest. The older release 3dd9f532 cannot decode declared
+exceptions, but never receives one, because an answer goes only to the member that made the call.
 """
 
 from __future__ import annotations
@@ -88,7 +89,7 @@ def pickled_each(values: dict[str, Any]) -> dict[str, bytes]:
 def set_each(error: BaseException, fields: dict[str, bytes]) -> None:
     for name, data in fields.items():
         with ignoring_errors:
-            object.__setattr__(error, name, loads(data))  # it may be a frozen dataclass
+            object.__setattr__(error, name, loads(data))  # the exception may be a frozen dataclass
 
 
 def encode_refusal(refusal: Refused) -> bytes:
@@ -98,7 +99,7 @@ def encode_refusal(refusal: Refused) -> bytes:
 
 
 def decode_refusal(answer: bytes) -> Refused:
-    """Rebuild a refusal. If its class, message or details cannot be unpickled, use those of its plain encoding."""
+    """Rebuild a `Refused` error. Falls back on the non-pickle copy if its class, message or details fail to load."""
     fields, text = pickle.loads(answer[1:])
     plain = refusal_from_bytes(text)
     with ignoring_errors:  # for example, if only newer code has the class
@@ -124,7 +125,8 @@ def encode_exception(error: Exception) -> bytes:
 def decode_exception(answer: bytes, declared: Declared) -> Exception:
     """Rebuild a declared exception.
 
-    A missing class is replaced by its nearest available base, and unreadable arguments by the message.
+    If its class is not available, the nearest available base class is used. If its arguments cannot be unpickled, the
+    message becomes the only argument.
     """
     names, message, fields = pickle.loads(answer[1:])
     if "" in fields:

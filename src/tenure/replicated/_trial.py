@@ -1,7 +1,7 @@
 """Test-loads a snapshot before it replaces the log, since pickle can write data that it cannot read back.
 
-The copy must not touch live objects. So a *stand-in* of the same class takes the place of the user's object, and a
-state with a finalizer or a singleton is not copied.
+The test must not affect live objects. It therefore uses a scratch instance (the *stand-in*) in place of the user's
+object, and is skipped if the state contains a singleton or an object with a finalizer.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Trial:
         self._has_reported = False
 
     def check_of(self, data: bytes, classes: list[type]) -> Callable[[], None]:
-        """Return a function that raises if `data`, which has objects of `classes`, would fail to load at startup."""
+        """Return a function that raises if the pickle `data` would fail to load. `classes` are the classes in it."""
         for cls in (*classes, *self._initial_classes):
             if (why := why_unsafe_to_copy(cls, self._root)) is not None:
                 self._report(cls, why)
@@ -110,7 +110,7 @@ def may_reuse_objects(cls: type) -> bool:
 
 
 def check_constructors(classes: Iterable[type]) -> None:
-    """Raise if pickle cannot call a class's own `__new__`. This much can be checked without making a copy."""
+    """Raise if a class's custom `__new__` needs arguments that pickle would not pass. Creates no objects."""
     for cls in classes:
         pickles_itself = any(
             getattr(cls, name, None) is not getattr(object, name, None)

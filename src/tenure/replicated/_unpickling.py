@@ -1,4 +1,4 @@
-"""Reads the pickles of `_pickling.py`. It converts changed fields, and finds classes whose module is being imported."""
+"""Loads the pickles written by `_pickling.py`, handling changed fields and partially imported modules."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Reader:
         """Create a reader that resolves references to the replicated object to `owner`.
 
         While `waits_for_imports()` is true, a class is used only after its module has finished importing, because a
-        command may need later definitions.
+        command may depend on names defined further down in that module.
         """
         self._owner = owner
         self._waits_for_imports = waits_for_imports

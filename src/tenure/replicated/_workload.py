@@ -1,4 +1,4 @@
-"""`workload`: runs a replicated class in the simulator, against a single copy of the same class."""
+"""`workload`: runs a replicated class in the simulator, and compares its results with an unreplicated instance."""
 
 from __future__ import annotations
 
