@@ -124,7 +124,7 @@ def check_listen_address(
         raise refuse(
             "insecure",
             f"{address} is not loopback: an address that other machines can reach needs {' and '.join(lacking)}; "
-            "for tests, insecure=True lets anyone read and write everything",
+            "in tests you can set insecure=True, which lets anyone read and write everything",
         )
 
 

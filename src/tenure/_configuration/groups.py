@@ -85,7 +85,8 @@ def layout_of(members: Members, member_id: int, in_file: object, in_flag: str | 
     if not isinstance(store, str) or not store:
         raise refuse(
             "cluster",
-            "a UUID identifies only this group: set `cluster` in the settings file to the name that all groups share",
+            "the store's name is missing, and a group's UUID cannot replace it. Set `cluster` in the settings file to "
+            "the name that all groups share",
         )
     return Layout(store, share, groups, recovered or share.cluster_in(store))
 

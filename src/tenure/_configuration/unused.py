@@ -74,7 +74,7 @@ def report_for_url(url: MembersUrl | MemoryUrl | PostgresqlUrl, given: MemberArg
         report_ignored(["ca"], "only a tenures:// URL without a ca_file needs it")
     report_ignored(
         not_used(name for name in OF_A_MEMBER if name not in taken),
-        "the store is at a URL, so no member runs in this process: apply member settings to the members' own processes",
+        "the store is opened from a URL, so no member runs in this process. Configure the members where they run",
     )
 
 

@@ -248,7 +248,7 @@ class ClassAttributes:
                 f'. If not, make it local: @local("{name}")',
             )
         elif isinstance(holder, FieldCounter):
-            what = f"counter behind the field {holder.field}"
+            what = f"counter used by the field {holder.field}"
         else:
             what = f"global {holder.__name__}.{name}"
         logger.log(

@@ -89,7 +89,7 @@ def test_text_names_the_key_that_redis_clients_mean_by_it(store):
         (lambda store: store.set_many({"a": "text"}), r"text\.encode\(\)"),
         (lambda store: store.compare_and_set("a", "text", b"new"), r"text\.encode\(\)"),
         (lambda store: store.append("a", "text"), r"text\.encode\(\)"),
-        (lambda store: store.get(5), "key: a key must be bytes or text, not int"),
+        (lambda store: store.get(5), "key: expected bytes or str, not int"),
         (lambda store: store.get_many("abc"), r"\['abc'\]"),
         (lambda store: asyncio.run(store.aio.get(None)), "not NoneType"),
         (lambda store: asyncio.run(store.aio.set("a", "text")), r"text\.encode\(\)"),

@@ -264,4 +264,4 @@ def test_the_counter_behind_a_field_is_reported_and_a_close_does_not_lose_it(
         with Replicated(cls, tmp_path, config=STABLE) as member:
             assert member.call(cls.order) == runs
         assert caplog.text.count("has changed, but only Shop") == runs
-    assert "counter behind the field Order.id" in caplog.text or "the global service." in caplog.text
+    assert "counter used by the field Order.id" in caplog.text or "the global service." in caplog.text

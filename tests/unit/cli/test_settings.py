@@ -148,7 +148,7 @@ def test_flags_alone_suffice():
         ({"cluster": ""}, "cluster"),
         ({"cluster": 7}, "cluster"),
         ({"members": {"one": {"peer": "127.0.0.1:1"}}}, "members.one"),
-        ({"members": {"1": {}}}, "members.1: needs peer"),
+        ({"members": {"1": {}}}, "members.1: missing `peer`"),
         ({"members": {"1": {"peer": "nowhere", "directory": "d"}}}, "members.1.peer"),
         ({"members": {"1": {"peer": 7101, "directory": "d"}}}, "members.1.peer"),
         ({"members": {"1": {"peer": "127.0.0.1:1", "port": 3}}}, "port"),

@@ -207,7 +207,7 @@ def test_a_default_that_the_library_would_derive_counts_as_none(written, caplog,
     data = write(written(LIBRARIES[library][0], "name: str")(name="hat"))
     written(LIBRARIES[library][0], "name: str", f"size: object = {default}")
     assert not hasattr(loads(data), "size")
-    assert "Item.size, and its library converts or computes its default" in caplog.text
+    assert "Item.size, and pydantic or attrs converts or computes its default" in caplog.text
 
 
 @WRITERS
