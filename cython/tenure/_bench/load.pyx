@@ -195,7 +195,7 @@ cdef Waiter* submit(
 cdef int require_running(HostCore core) except -1:
     # acquire: the threads that were started
     if core.host == NULL or not core.running.load(memory_order_acquire):
-        raise ValueError("the host does not run")
+        raise ValueError("the host is not running")
     return 0
 
 
@@ -336,7 +336,7 @@ def together(
     cdef uint64_t batches, jobs
     require_running(core)
     if not 1 <= callers <= MAX_CALLERS or (kind == SUBMIT_PROPOSE and commands is None):
-        raise ValueError("between 1 and 4096 callers, and commands for writes")
+        raise ValueError("there must be 1 to 4096 callers, and writes require commands")
     t = <Together*>calloc(1, sizeof(Together))
     if t == NULL:
         raise MemoryError("cannot allocate memory for callers")
@@ -403,7 +403,7 @@ def apply_all(KeyValueMachine machine not None, Commands commands not None, *, b
             at += step
         end_ns = clock_monotonic_ns()
     if not applied:
-        raise MemoryError("the machine cannot go on")
+        raise MemoryError("the state machine has failed")
     return end_ns - begin_ns
 
 

@@ -313,9 +313,9 @@ cdef class SkeletonHost:
         cdef Py_ssize_t i
         cdef epoll_event event
         if not 1 <= len(peers) <= MAX_PEERS:
-            raise ValueError("between 1 and 8 peers")
+            raise ValueError("there must be 1 to 8 peers")
         if not sizeof(Frame) <= read_bytes <= 65536 or not sizeof(Frame) <= write_bytes <= 65536:
-            raise ValueError("a frame has between 16 and 65536 bytes")
+            raise ValueError("a frame must be between 16 and 65536 bytes long")
         if log_bytes < write_bytes:
             raise ValueError("the log holds no record")
         self.skeleton = <Skeleton*>calloc(1, sizeof(Skeleton))
@@ -374,7 +374,7 @@ cdef class SkeletonHost:
         cdef SkeletonThreads* threads = self.skeleton.threads
         cdef int code
         if self.started:
-            raise ValueError("started before")
+            raise ValueError("already started")
         code = thread_start(&threads.writer, b"skeleton-log", 0, writer_body, self.skeleton)
         if code != 0:
             raise OSError(code, "the skeleton's log writer could not be started")
@@ -396,9 +396,9 @@ cdef class SkeletonHost:
         cdef int64_t begin_ns
         cdef int code = 0
         if kind not in (FRAME_READ, FRAME_WRITE):
-            raise ValueError("READ or WRITE")
+            raise ValueError("the kind must be READ or WRITE")
         if not self.started or self.closed:
-            raise ValueError("the skeleton does not run")
+            raise ValueError("the skeleton is not running")
         kept = PyBytes_FromStringAndSize(NULL, count * sizeof(int64_t))
         into = <int64_t*> <char*> kept
         call = skeleton_call_new()
@@ -425,9 +425,9 @@ cdef class SkeletonHost:
         cdef SkeletonCall* call
         cdef int code
         if kind not in (FRAME_READ, FRAME_WRITE):
-            raise ValueError("READ or WRITE")
+            raise ValueError("the kind must be READ or WRITE")
         if not self.started or self.closed:
-            raise ValueError("the skeleton does not run")
+            raise ValueError("the skeleton is not running")
         call = skeleton_call_new()
         if call == NULL:
             raise MemoryError("cannot allocate memory for a call")
