@@ -1,7 +1,7 @@
 """Detects the optional features that an engine offers beyond the `Engine` protocol.
 
 An engine may be one of tenure's own, a wrapper around one, or an adapter to another library. Only this module inspects
-its attributes.
+an engine's attributes.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ LEASE_PROVIDER_NAMES = ("lease_duration_ns", "applied_index", "register_leader_l
 
 
 def state_machine_of(engine: Engine, given: object) -> object:
-    """Return the engine's state machine, or `given` if the engine does not expose one. Raises if they differ."""
+    """Return the engine's state machine, falling back on `given`. Raises if both are set and they differ."""
     machine = getattr(engine, "state_machine", given)
     if given is not None and given is not machine:
         raise InvalidArgument("machine: the engine uses a different state machine; omit this argument", field="machine")
@@ -105,12 +105,12 @@ def can_deduplicate(engine: Engine) -> bool:
 
 
 def compiled_fence_of(engine: Engine) -> Fence | None:
-    """Return the compiled `Fence` that implements `try_lease_read`, or None if there is none or it is wrapped."""
+    """Return the compiled `Fence` if `try_lease_read` is one of its bound methods, otherwise None."""
     owner = getattr(engine.try_lease_read, "__self__", None) if isinstance(engine, LeaseReader) else None
     return owner if isinstance(owner, Fence) else None
 
 
 def read_handle_of(engine: Engine, fence: Fence | None) -> ReadHandle:
-    """Return a new handle for the C interface. Without a compiled fence, its lease check always fails."""
+    """Return a new handle for the C interface. If `fence` is None, the handle's lease check always fails."""
     make = None if fence is None else getattr(engine, "_read_handle", None)
     return ReadHandle(ReadSource()) if make is None else make()

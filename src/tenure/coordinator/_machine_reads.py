@@ -95,7 +95,7 @@ class MachineReads:
         return result
 
     def wait_for(self, function: Callable[[Any], T], limit_s: float, max_age: Duration | None) -> T:
-        """See `Replicated.wait_for`. Only the first read needs a fence, since every later state is newer."""
+        """See `Replicated.wait_for`. Only the first read needs a freshness check, since every later state is newer."""
         deadline_s, seen = now_s() + limit_s, self._machine.newest_index
         result = self.read(function, limit_s, max_age)
         while not result:
@@ -175,8 +175,8 @@ class MachineReads:
 def read_by_the_machine() -> InvalidArgument:
     """Log and return the error for a `read` from inside the state machine.
 
-    The error must be a subclass of `Refused`, so that logs written by earlier releases replay the same way. A refusal
-    does not trigger a rollback, which is what normally reports a failed command, so the error is logged here.
+    The error must be a subclass of `Refused`, so that logs written by earlier releases replay the same way. Failed
+    commands are normally logged during the rollback, but a refusal causes no rollback, so we log the error here.
     """
     message = "read cannot be called by the state machine itself; access its attributes directly"
     logger.error(

@@ -5,9 +5,9 @@ called. If the engine loses leadership during the call, it invalidates that gene
 conflict, an invalid command or a timeout neither ends nor extends the lease.
 
 An engine reports a transfer as a loss of leadership, but may keep confirming reads until the target is elected. Such a
-read must not start a lease, because the target does not wait for leases to expire (H03). A read therefore extends the
-lease only in a term with no reported loss. Commits need no such check, because an engine must not commit anything while
-the target can still take over.
+read must not start a lease, because the target does not wait for leases to expire (hazard H03 in lease-safety.md). A
+read therefore extends the lease only in a term with no reported loss. Commits need no such check, because an engine
+must not commit anything while the target can still take over.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ NOT_LEADING = -1
 
 
 class Observation(NamedTuple):
-    """A term in which this member was the leader and had not begun a transfer, with the loss count at that time."""
+    """A term in which this member was the leader and had not begun a transfer. `losses` counts leadership losses."""
 
     term: int
     losses: int
@@ -73,7 +73,7 @@ class OwnLease:
         return AsyncOwnLease(self, awaited(self._current_engine()))
 
     def try_lease_read(self) -> int | None:
-        """Return the applied index, or None without a lease. The index must be loaded after the lease check."""
+        """Return the applied index, or None if there is no lease. The index must be loaded after the lease check."""
         return self._provider.applied_index if self.lease.valid() else None
 
     @contextlib.contextmanager
@@ -94,7 +94,7 @@ class OwnLease:
 
     @contextlib.contextmanager
     def confirming(self) -> Iterator[None]:
-        """Wrap a quorum read, and extend the lease if it succeeds while the member stays leader in the same term."""
+        """Wrap a quorum read. On success, extend the lease if the member is still the leader in the same term."""
         generation, base_ns = self.lease.generation, now_ns()
         term = self._term_without_loss()
         yield

@@ -57,7 +57,7 @@ class MemberArguments:
 
 
 def differences(given: Mapping[str, Any], running: Mapping[str, Any]) -> dict[str, str]:
-    """Map the name of each argument that differs from the running member's to a description of the difference."""
+    """Compare the arguments with the running member's, and describe each difference, keyed by argument name."""
     running = {"cluster": UNNAMED, "member_id": 1, "config": DEFAULT_SETTINGS, **running}
     return {name: text for name, value in given.items() if (text := difference(name, value, running.get(name)))}
 
@@ -65,7 +65,7 @@ def differences(given: Mapping[str, Any], running: Mapping[str, Any]) -> dict[st
 def plain_value(value: object) -> object:
     if isinstance(value, Config):
         settings = dataclasses.asdict(value)
-        # Do not resolve symlinks: renewing a certificate replaces them.
+        # Do not resolve symlinks, since their targets change when a certificate is renewed.
         value = settings | {name: os.path.abspath(settings[name]) for name in CREDENTIAL_FILES if settings[name]}  # noqa: PTH100
     if isinstance(value, Mapping):
         return {plain_value(name): plain_value(item) for name, item in value.items()}

@@ -39,7 +39,7 @@ class Probe(contextlib.ExitStack):
     """A temporary host that keeps dialling the peers until it is closed."""
 
     def __init__(self, given: MemberArguments, spare: str) -> None:
-        """Start probing. `spare` is used if there is no writable temporary directory, as in a read-only container."""
+        """Start probing. Uses the directory `spare` if no temporary directory is writable, as in some containers."""
         super().__init__()
         members = dict(given.members or {})
         self._others = members.keys() - {given.member_id or 1}
@@ -81,5 +81,5 @@ def temporary_directory(spare: str) -> tempfile.TemporaryDirectory[str]:
 
 
 def is_not_about_probe(record: logging.LogRecord) -> bool:
-    """Filter out the probe's log records, which would advise the operator to add it to the group."""
+    """Filter out log records about the probe, which would advise the operator to make it a member."""
     return str(STRANGER) not in record.getMessage()

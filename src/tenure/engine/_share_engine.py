@@ -22,7 +22,7 @@ class ShareEngine(NativeEngine):
         super().__init__(machine, **arguments)
 
     def identity(self) -> int:
-        """Return the cluster's random id, or 0 until this member has received a log entry. Thread-safe."""
+        """Return the cluster's random id, or 0 if this member has no log entry yet. Thread-safe."""
         assert self._redis.front is not None
         return self._redis.front.identity
 

@@ -65,7 +65,7 @@ class ProposalResult:
     value: bytes | None
 
     def __init__(self, index: int, term: int, value: bytes | None) -> None:
-        # This runs for every write. The generated constructor looks up each slot, and takes twice as long.
+        # Written by hand because it runs for every write, and the generated constructor is twice as slow.
         _set_index(self, index)
         _set_term(self, term)
         _set_value(self, value)
@@ -123,7 +123,7 @@ class Membership:
         return bool(self.outgoing)
 
     def member(self, id: int) -> MemberInfo | None:
-        """Return the member with this `id`, or None if the group has none."""
+        """Return the member with this `id`, or None if there is no such member."""
         return next((member for member in self.members if member.id == id), None)
 
 
@@ -155,7 +155,7 @@ class Change(enum.StrEnum):
     PROMOTE = "promote"
     DEMOTE = "demote"
     REMOVE = "remove"
-    REPLACE = "replace"  # a voter that lost its disk rejoins as a new member; must be the only change
+    REPLACE = "replace"  # a voter that lost its disk rejoins as a new member; cannot be combined with other changes
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,7 +203,7 @@ class Status:
         first_index: the index of the oldest entry still in the log.
         last_index: the index of the newest entry in the log.
         lease_remaining_ns: the time left on the member's lease, or 0 if it has none.
-        failure: the reason why the member failed, or None if it has not.
+        failure: why the member failed, or None if it has not failed.
         counters: the engine's other metrics, by name.
         notices: the member's current problems.
         grant_remaining_ns: how much longer a follower may serve reads locally.
@@ -247,7 +247,7 @@ class Engine(Protocol):
     def propose(self, data: bytes, *, timeout: float | None = None) -> ProposalResult:
         """Replicate a command and return once this member has applied it.
 
-        An engine may forward the command to the leader. If it does, it also accepts `forward=False` to prevent that.
+        An engine that forwards commands to the leader also accepts `forward=False`, which turns forwarding off.
 
         Args:
             data: the command, at least one byte.
@@ -513,8 +513,8 @@ class LeaseProvider(Protocol):
       effect.
 
     After a callback reports a loss of leadership, quorum reads do not start a lease until the member commits a command
-    or becomes the leader in a later term. If several losses were reported, a later term is enough only if a read has
-    since found that the member was not the leader.
+    or becomes the leader in a later term. After several reported losses, a later term alone is not enough: a read must
+    also have found the member to be a non-leader since then.
     """
 
     @property

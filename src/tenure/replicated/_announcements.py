@@ -39,7 +39,7 @@ class Announcements:
     """Announces this member's commands from a background thread, and validates calls. Thread-safe.
 
     Attributes:
-        is_ready: whether this member has applied its own announcement, so that every attribute has its initial value.
+        is_ready: whether this member has applied its own announcement. If so, every attribute has been initialised.
     """
 
     def __init__(self, engine: NativeEngine, machine: ReplicatedMachine) -> None:
@@ -72,7 +72,7 @@ class Announcements:
         engine = self._engine
         try:
             engine.linearizable_read()
-            member_id = engine.member_id  # read this only now: a member that lost its disk rejoins under a new id
+            member_id = engine.member_id  # fetch the id after the read: a member that lost its disk gets a new one
             engine.propose(self._machine.announcement(member_id), repeatable=True)
         except TenureError as error:
             if error.retryable or isinstance(error, OutcomeUnknown):

@@ -1,4 +1,4 @@
-"""An *appendix* is a dictionary of metadata appended to a pickle. The older release 3dd9f532 ignores it. The format is:
+"""An *appendix* is a metadata dictionary appended to a pickle. The older release `3dd9f532` ignores it. The format is:
 
     pickle;  the pickled dictionary;  the dictionary's size in 4 bytes;  MARK
 
@@ -31,7 +31,7 @@ TAIL_BYTES = 5
 
 # Appendix keys:
 FIELDS = "f"  # maps class names to field layouts
-ALL_LAYOUTS = "a"  # set if FIELDS is complete; release 103f9ecf stored only dataclass layouts
+ALL_LAYOUTS = "a"  # set if FIELDS is complete; the older release `103f9ecf` stored only dataclass layouts
 UNFILLED = "u"  # in snapshots: for each class, the fields that its objects may lack (`unfilled_of`)
 RAISES = "r"  # in calls: the names of the declared exceptions
 CLASS_ATTRIBUTES = "c"  # in snapshots: set if a second pickle with class attributes follows

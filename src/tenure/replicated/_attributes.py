@@ -1,8 +1,8 @@
 """Saves, restores and initialises the attributes of the user's object.
 
 At startup, each member writes an *announcement* to the log, proposing initial values for its attributes. The first
-value announced for an attribute wins. Until then, the value from this member's own `__init__` serves as a placeholder,
-so that older commands can be replayed. Snapshots omit a placeholder unless a command has changed it.
+value announced for an attribute wins. Until one is announced, the value from `__init__` serves as a placeholder, so
+that older commands can be replayed. Snapshots omit a placeholder unless a command has changed it.
 
 Snapshots are restored into the existing object, and never refer to its class by name. Only the apply thread modifies
 the object.
@@ -57,7 +57,7 @@ class Attributes:
         self._unreadable: list[InitialValues] = []  # values from newer code, whose classes cannot be imported here
 
     def unannounced(self) -> InitialValues:
-        """Return this member's initial values for the attributes that have none in the log yet. Thread-safe."""
+        """Return this member's initial values for the attributes that no member has announced yet. Thread-safe."""
         announced = self._announced
         if self._own_names <= announced:
             return (), b""
@@ -165,7 +165,7 @@ def check_local_names(owner: object) -> frozenset[str]:
 
 
 def check_layout(owner: object) -> None:
-    """Refuse an object that has state outside its `__dict__`, which snapshots would lose."""
+    """Reject an object with state outside its `__dict__`, since snapshots would lose that state."""
     for base in type(owner).__mro__[:-1]:
         has_slots = vars(base).get("__slots__") or not hasattr(owner, "__dict__")
         is_compiled = "__new__" in vars(base) and not isinstance(vars(base)["__new__"], staticmethod)

@@ -2,8 +2,8 @@
 
     number = MARK | count << CHECK_BITS | check
 
-`check` is a 22-bit CRC followed by 2 bits for the kind of answer, or 0 if the previous answer is unknown. This is
-compatible with older releases, which only require each caller's request numbers to increase.
+`check` is a 22-bit CRC followed by 2 bits for the kind of answer. If the previous answer is unknown, `check` is 0. The
+format is compatible with older releases, which only require each caller's request numbers to increase.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ SCALAR_OPCODES = frozenset({"NONE", "NEWTRUE", "NEWFALSE", "BININT", "BININT1", 
 
 
 def check_of(answer: bytes) -> int:
-    """Return the checksum of `answer`. An empty answer means unknown, and gives 0."""
+    """Return the checksum of `answer`, or 0 if `answer` is empty (unknown)."""
     kind = KINDS.get(answer[0], 0) if answer else 0
     return crc32(answer) << 2 & CHECK_MASK | 1 if kind == 1 and len(answer) <= MAX_BYTES else kind
 
@@ -50,7 +50,7 @@ def contradicts(number: int, last_number: int, last_answer: bytes) -> bool:
 
 
 def differs(check: int, answer: bytes) -> bool:
-    """Whether `answer` is definitely not the answer from which the checksum `check` was computed."""
+    """Whether `answer` definitely does not match the checksum `check`."""
     own = check_of(answer)
     if own == check or not own or not check:
         return False

@@ -2,7 +2,7 @@
 
 A class attribute joins the replicated state once its value differs from the one it had when the member was opened.
 Values are compared only on snapshot, restore and close. Unchanged attributes are treated as constants, so new code can
-redefine them. Because a cache looks just like real data, a warning is logged for each attribute that joins the state.
+redefine them. Each attribute that joins the state causes a warning, because it might be just a cache.
 Attributes marked with `@local` are ignored.
 
 If several members in one process use the same class, its attributes cannot be replicated. Neither can module globals or
@@ -44,12 +44,12 @@ Stored: TypeAlias = dict[tuple[str, str], tuple[object, ...]]
 
 MISSING = object()
 FRAMES_AT_CLOSE = 16  # pickle frames of 64 KiB; larger attributes are not compared on close
-SLOW_S = 0.01  # the CPU time at which comparing an attribute counts as slow
+SLOW_S = 0.01  # comparing an attribute counts as slow if it takes this much CPU time
 SHARED = "several members in this process share the class"
 
 open_ones = PerProcess(weakref.WeakSet["ClassAttributes"])
 opening = PerProcess(threading.RLock)
-# The class attributes that closed members changed, each as (final value, initial sample).
+# Class attributes changed by members that have since closed, each as (final value, initial sample).
 left_behind: weakref.WeakKeyDictionary[type, dict[str, tuple[object, Sample]]] = weakref.WeakKeyDictionary()
 
 
@@ -139,7 +139,7 @@ class ClassAttributes:
 
     @property
     def is_whole(self) -> bool:
-        """Whether snapshots are complete, meaning that no change was found that they cannot capture."""
+        """Whether snapshots capture every change detected so far."""
         return not self._reported and not self._has_copied_sentinel
 
     def check_sentinels(self, stored_classes: Iterable[type]) -> None:
@@ -225,7 +225,7 @@ class ClassAttributes:
         return [(key, now) for key, now in changes if now is not None and self._is_replicable(key, now)]
 
     def _is_replicable(self, key: Key, now: Sample) -> bool:
-        """Return whether a change can be replicated, and report it if not."""
+        """Return whether a change can be replicated, and report the change if it cannot."""
         if key[0] not in self._own:
             self._report(key, f"only {type(self._owner).__name__} and its bases are replicated")
         elif key[0] in self._shared:
@@ -312,7 +312,7 @@ class ClassAttributes:
                     if (now := self._change(key, limit_of_frames())) is None:
                         continue
                     self._is_replicable(key, now)
-                except TooLarge:  # assume that it changed
+                except TooLarge:  # assume that the attribute changed
                     pass
                 cls, name = key
                 if cls in self._own:

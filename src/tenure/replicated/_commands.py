@@ -65,7 +65,7 @@ def command(
 
 
 def declared_by(cls: type, name: str) -> Declared:
-    """Return the exceptions that a command declares. An override without `@command` keeps those of its base."""
+    """Return the exceptions that a command declares. An override without `@command` inherits the declaration."""
     return next((getattr(vars(base)[name], MARK) for base in cls.__mro__ if hasattr(vars(base).get(name), MARK)), ())
 
 
@@ -96,7 +96,7 @@ def name_in(cls: type, method: object) -> str | None:
 
 
 def mismatch(parameters: Parameters, positional: int, keywords: Iterable[str]) -> str | None:
-    """Return why `positional` arguments and `keywords` do not match `parameters`, or None if they do."""
+    """Explain why a call's arguments do not match `parameters`. Returns None if they match."""
     parameter = inspect.Parameter
     signature = inspect.Signature(
         [

@@ -45,7 +45,7 @@ def field_counters(classes: Iterable[type], root: type, known: Iterable[object])
 
 
 def counters_behind(value: Any, root: type, depth: int = 0) -> Iterator[object]:
-    """Yield the counters that a default factory uses. The factory is not called, since that would advance them."""
+    """Yield the counters that a default factory uses. Never calls the factory, since that would advance a counter."""
     if (counter := counter_of(value)) is not None:
         yield counter
     elif depth < MAX_DEPTH:

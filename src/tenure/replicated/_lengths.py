@@ -20,7 +20,7 @@ __all__ = ["CONTAINERS", "LENGTHS", "Lengths"]
 logger = get_logger("tenure.replicated")
 
 CONTAINERS = (dict, list, set, collections.deque, bytearray)
-LENGTHS = frozenset(cls.__len__ for cls in CONTAINERS)  # a subclass's own method may be slow, or raise
+LENGTHS = frozenset(cls.__len__ for cls in CONTAINERS)  # an overridden `__len__` might be slow or raise
 MAX_ATTRIBUTES = 64  # keeps the check cheap, since it runs for every batch
 
 

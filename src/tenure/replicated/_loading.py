@@ -1,8 +1,8 @@
 """The fast path for unpickling calls and answers. Anything unusual falls back to a `Reader`.
 
 The common case is inlined into one function, because Python calls are slow in a thread that has just woken up with cold
-CPU caches. pickle uses the `__import__` of the calling module, which is overridden here to abort the fast path rather
-than block on an import.
+CPU caches. pickle uses the calling module's `__import__`, so this module overrides that function to abort the fast path
+rather than block on an import.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ globals()["__builtins__"] = {**vars(builtins), "__import__": imported_module}
 
 
 def loads(data: bytes, owner: object = None, waits_for_imports: Callable[[], bool] | None = None) -> Any:
-    """Unpickle `data`, resolving references to the replicated object to `owner`.
+    """Unpickle `data`, substituting `owner` for each reference to the replicated object.
 
     While `waits_for_imports()` is true, a class is used only after its module has finished importing.
     """

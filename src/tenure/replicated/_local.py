@@ -13,7 +13,7 @@ __all__ = ["local", "local_names"]
 
 Class = TypeVar("Class", bound=type)
 
-MARK = "__tenure_local__"  # the attribute that holds a class's local names
+MARK = "__tenure_local__"  # the class attribute that holds the names passed to `@local`
 
 
 def local(*names: str) -> Callable[[Class], Class]:

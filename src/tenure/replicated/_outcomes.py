@@ -1,7 +1,7 @@
 """Encodes and decodes a call's answer. The first byte marks it as a result, a refusal or a declared exception.
 
 An exception's constructor can have any signature, so exceptions are sent as a set of attributes. Each attribute is
-pickled separately, so an unpicklable one does not affect the rest. The older release 3dd9f532 cannot decode declared
+pickled separately, so an unpicklable one does not affect the rest. The older release `3dd9f532` cannot decode declared
 exceptions, but never receives one, because an answer goes only to the member that made the call.
 """
 
@@ -99,10 +99,10 @@ def encode_refusal(refusal: Refused) -> bytes:
 
 
 def decode_refusal(answer: bytes) -> Refused:
-    """Rebuild a `Refused` error. Falls back on the non-pickle copy if its class, message or details fail to load."""
+    """Rebuild a `Refused` error. The answer also holds a plain copy, which supplies any part that fails to unpickle."""
     fields, text = pickle.loads(answer[1:])
     plain = refusal_from_bytes(text)
-    with ignoring_errors:  # for example, if only newer code has the class
+    with ignoring_errors:  # loading can fail, for example if the class exists only in newer code
         cls = loads(fields.pop("__class__"))
         refusal: Refused = cls.__new__(cls)
         object.__setattr__(refusal, "args", plain.args)
@@ -137,7 +137,7 @@ def decode_exception(answer: bytes, declared: Declared) -> Exception:
     with ignoring_errors:
         arguments = loads(fields.pop("args"))
     for cls in classes_named(names, declared):
-        for base in cls.__mro__[:-1]:  # the class's own `__new__` may want other arguments
+        for base in cls.__mro__[:-1]:  # try the bases too, since a custom `__new__` may need other arguments
             with ignoring_errors:
                 error: Exception = base.__new__(cls, *arguments)
                 object.__setattr__(error, "args", arguments)

@@ -39,7 +39,7 @@ class Trial:
         self._has_reported = False
 
     def check_of(self, data: bytes, classes: list[type]) -> Callable[[], None]:
-        """Return a function that raises if the pickle `data` would fail to load. `classes` are the classes in it."""
+        """Return a function that raises if `data` would fail to unpickle. `classes` lists the classes in `data`."""
         for cls in (*classes, *self._initial_classes):
             if (why := why_unsafe_to_copy(cls, self._root)) is not None:
                 self._report(cls, why)
@@ -72,7 +72,7 @@ class Trial:
 
 
 def new_stand_in(cls: type) -> object:
-    """Create an empty instance of `cls`. If it has a `__del__`, leak it so that the finalizer never runs."""
+    """Create an empty instance of `cls`. If `cls` defines `__del__`, leak the instance so that `__del__` never runs."""
     stand_in: object = object.__new__(cls)
     if hasattr(cls, "__del__"):
         import ctypes

@@ -41,7 +41,7 @@ class Reader:
     __slots__ = ("_layouts", "_owner", "_waits_for_imports")
 
     def __init__(self, owner: object = None, waits_for_imports: Callable[[], bool] | None = None) -> None:
-        """Create a reader that resolves references to the replicated object to `owner`.
+        """Create a reader that substitutes `owner` for each reference to the replicated object.
 
         While `waits_for_imports()` is true, a class is used only after its module has finished importing, because a
         command may depend on names defined further down in that module.
@@ -143,7 +143,7 @@ class CompiledUnpickler(pickle.Unpickler):
 
 
 class ConvertingUnpickler(pickle._Unpickler):
-    """Converts changed fields. Only the pure-Python unpickler exposes object state; it is several times slower."""
+    """Converts changed fields. Uses the much slower pure-Python unpickler, since only that exposes object state."""
 
     reader: Reader
     stack: list[Any]
@@ -165,7 +165,7 @@ class ConvertingUnpickler(pickle._Unpickler):
             conversion.set_state(self.stack[-1], state)
 
     def _create(self) -> None:
-        """Create an object, and convert it now if it was stored without fields, since no BUILD will follow."""
+        """Create an object. If it was stored without fields, no BUILD opcode will follow, so convert it now."""
         USUAL_STEPS[pickle.NEWOBJ[0]](self)
         if (conversion := self._conversions.get(type(self.stack[-1]))) is not None and conversion.has_no_state:
             conversion.set_state(self.stack[-1], {})

@@ -1,1 +1,1 @@
-"""Reads and writes the data directory files that are managed from Python, and converts older formats."""
+"""Reads and writes the Python-managed files in a data directory, and converts older formats."""

@@ -1,7 +1,7 @@
 """Closing snapshots, which save a replicated object's state at shutdown in a `closed-INDEX-TERM-FINGERPRINT` file.
 
 They supplement the log and the regular snapshots, so if a file is lost or unreadable, the state can be rebuilt by
-replaying the log. Versions up to 3dd9f532 ignore them. Only the process that holds the directory lock may use them.
+replaying the log. Releases up to commit `3dd9f532` ignore these files. Callers must hold the directory lock.
 """
 
 from __future__ import annotations

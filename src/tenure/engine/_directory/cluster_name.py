@@ -1,4 +1,4 @@
-"""Maps a cluster's name to the UUID that identifies it in directories and connections."""
+"""Maps a cluster's name to the UUID that identifies the cluster on disk and on the network."""
 
 from __future__ import annotations
 
@@ -37,6 +37,6 @@ def cluster_uuid(cluster_id: str | uuid.UUID | bytes) -> uuid.UUID:
 
 
 def called(identity: uuid.UUID) -> str:
-    """Format a cluster for a message, using its name if this process knows it and its UUID otherwise."""
+    """Return a cluster's name for use in a message, or its UUID if this process does not know the name."""
     cluster_uuid(UNNAMED)
     return f'"{known_names[identity]}"' if identity in known_names else str(identity)

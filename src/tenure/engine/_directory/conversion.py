@@ -1,4 +1,4 @@
-"""Converts an old-format data directory when a member starts, before anything else reads it."""
+"""Converts an old-format data directory at startup, before anything else reads it."""
 
 from __future__ import annotations
 

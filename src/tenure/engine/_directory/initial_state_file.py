@@ -1,6 +1,6 @@
 """Reads and writes the `initial-state` file, a snapshot of a Python state machine taken before its first command.
 
-Versions up to 39ca597c ignore the file. Only the process that holds the directory lock may use it.
+Releases up to commit `39ca597c` ignore the file. Callers must hold the directory lock.
 """
 
 from __future__ import annotations

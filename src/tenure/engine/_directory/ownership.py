@@ -63,7 +63,7 @@ def explain_foreign(error: ForeignCluster, directory: str, cluster: uuid.UUID, m
 def warn_if_alone(roster: Roster, member_id: int, listed_voters: Sequence[int]) -> None:
     """Warn if the settings list several voters, but the directory's cluster has never had any other member.
 
-    This is normal while a cluster is being expanded, so it is not an error, but the data is not replicated yet.
+    This is normal while a cluster is being expanded, but the user should know that the data is not replicated yet.
     """
     has_changed = any(entry.index > roster.base_index for entry in roster.entries)
     if len(listed_voters) > 1 and roster.base_voters == (member_id,) and not has_changed:

@@ -161,8 +161,8 @@ class GroupPieces:
 
     Attributes:
         hard: the latest hard state.
-        last_index: the index of the last log entry, according to the most recent record that has this information.
-        may_go_on: whether batches are missing after that record, so that the log may have been longer.
+        last_index: the most recently recorded index of the log's last entry.
+        may_go_on: whether later batches are missing, in which case the log may have been longer.
     """
 
     def __init__(self) -> None:
@@ -190,7 +190,7 @@ class GroupPieces:
             self._append(value)
         elif isinstance(value, Snapshot):
             if not record.repeated and value.index in self._entries and self._entries[value.index].term != value.term:
-                self._entries.clear()  # the leader's snapshot has replaced them
+                self._entries.clear()  # superseded by the leader's snapshot
         else:
             self.last_index, self.may_go_on = value, False
 
@@ -199,7 +199,7 @@ class GroupPieces:
             self._entries.pop(index, None)
         self._breaks.discard(entry.index)
         before = self._entries.get(entry.index - 1)
-        # A missing batch may have replaced the predecessor, unless the same leader wrote both, or it was committed.
+        # A missing batch may have overwritten the previous entry, unless that entry was committed or has the same term.
         if self._follows_gap and before is not None and before.term != entry.term and before.index > self._committed:
             self._breaks.add(entry.index)
         self._entries[entry.index] = entry

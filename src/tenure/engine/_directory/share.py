@@ -12,7 +12,7 @@ SUFFIX = re.compile(r"/\d+-of-\d+$")
 
 
 class Share(NamedTuple):
-    """A group's zero-based number and the group count. These determine which keys it owns, so they must not change."""
+    """A group's zero-based number and the group count. They determine key placement, so they must not change."""
 
     group: int
     groups: int
@@ -26,7 +26,7 @@ class Share(NamedTuple):
 
 
 def parse_share(numbers: Any) -> Share | None:
-    """Parse a share from a JSON pair or null. Raises `ValueError` or `TypeError` for anything else."""
+    """Parse a JSON pair as a `Share`, and null as None. Raises `ValueError` or `TypeError` for anything else."""
     if numbers is None:
         return None
     share = Share(*numbers)

@@ -39,7 +39,7 @@ def pending(folder: Path, built: str) -> bool:
 
 
 def complete(folder: Path, built: str, kept: str, about: dict[str, Any]) -> None:
-    """Mark the new files as complete. The old ones will be moved to `kept`, with a numeric suffix if that is taken.
+    """Mark the new files as complete. The old ones will go to the folder `kept` (numbered if the name is taken).
 
     Raises:
         StorageError: the marker file could not be written or synced.

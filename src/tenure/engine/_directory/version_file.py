@@ -18,7 +18,7 @@ MAX_CHARACTERS = 100
 
 
 def note_build(directory: str | os.PathLike[str], *, sync: bool) -> None:
-    """Record this version in the directory. The caller must hold the directory lock.
+    """Record tenure's version in the directory. The caller must hold the directory lock.
 
     Raises:
         StorageError: the file could not be written or synced.

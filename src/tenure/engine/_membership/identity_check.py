@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 __all__ = ["meet"]
 
-TIMEOUT_NS = 5_000_000_000  # an unreachable host is detected sooner
+TIMEOUT_NS = 5_000_000_000  # an unreachable host is detected before this timeout
 TURNED_AWAY = "turned_away"  # the host rejected the handshake; keep polling to find out why
 
 

@@ -49,7 +49,7 @@ def sentence(path: str, expiry: float, now: float) -> str:
 
 
 def expiry_of(text: str) -> float | None:
-    """Return the earliest expiry of the PEM certificates in `text` as Unix time, or None if there are none."""
+    """Return the earliest expiry of the PEM certificates in `text`, as Unix time. Returns None if none can be read."""
     import ssl  # imported lazily, so that members without certificates start faster
 
     try:

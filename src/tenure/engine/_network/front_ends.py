@@ -1,6 +1,6 @@
-"""Front ends: compiled servers that run on a host's loop.
+"""Front ends: compiled servers that run on a host's event loop.
 
-An engine implements no client protocol itself; front ends are passed to it.
+An engine implements no client protocol itself, and relies on the front ends that its creator supplies.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class HostFacts(NamedTuple):
     config: Config
     cluster: object
     member_id: int
-    host: str  # where other members reach this one
+    host: str  # the host name or IP address that other members connect to
     tls: SecureContext | None  # the TLS context for client connections
     other_groups: tuple[KeyValueMachine, ...] = ()  # the state machines of all groups but the first
 

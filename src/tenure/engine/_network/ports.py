@@ -24,7 +24,7 @@ def reserved_ports(count: int) -> Iterator[list[int]]:
     """Reserve and yield free ports. No other tenure process picks them until the block exits.
 
     Each port has a socket that is bound but does not listen. A server that sets SO_REUSEADDR, as members do, can still
-    listen on it. So the port stays reserved before the server starts, and while the server is down.
+    listen on the port. The port thus stays reserved before the server starts and while it is down.
 
     Raises:
         AddressUnavailable: too few ports are free.
@@ -42,7 +42,7 @@ def reserved_ports(count: int) -> Iterator[list[int]]:
             port = candidates.pop()
             bound = sockets.enter_context(socket.socket())
             try:
-                bound.bind(("127.0.0.1", port))  # without SO_REUSEADDR, so that it fails on a reserved port
+                bound.bind(("127.0.0.1", port))  # no SO_REUSEADDR, so that binding a reserved port fails
             except OSError:
                 bound.close()
             else:
@@ -52,6 +52,6 @@ def reserved_ports(count: int) -> Iterator[list[int]]:
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ports that are free now. Another process may still take one first."""
+    """Return ports that are free now. Another process may take one before the caller binds it."""
     with reserved_ports(count) as ports:
         return ports

@@ -49,7 +49,7 @@ class RedisClients:
     """The `FrontEndFactory` for Redis. See `NativeEngine` and `ShareEngine` for the arguments.
 
     Attributes:
-        endpoints, front: None until the factory is called, or if no address is configured.
+        endpoints, front: set when the factory is called. Both stay None if no address is configured.
     """
 
     def __init__(
@@ -93,7 +93,7 @@ class RedisClients:
             raise refuse("redis_password", "is empty: pass None for no password")
         if reason := scripts_lacking():
             logger.warning("member %d cannot run Redis scripts: %s", facts.member_id, reason)
-        # A request or a dump is a little larger than the value in it.
+        # Add headroom, since a request or a dump is a little larger than the value it holds.
         max_bytes = max(32 << 20, config.options()["max_unit_bytes"]) + (1 << 16)
         self.front = RedisFrontEnd(
             facts.state_machine,
@@ -114,7 +114,7 @@ class RedisClients:
         return self.front
 
     def explain(self, diagnosis: Callable[[], str], has_leader: bool) -> None:
-        """Report in INFO why no leader is known. `tenure.connect` adds the reason to its timeout errors."""
+        """Set the INFO field that says why there is no leader. `tenure.connect` quotes it in timeout errors."""
         if self.front is not None:
             text = "" if has_leader else " ".join(diagnosis().removeprefix("; ").split())
             self.front.set_obstacle(text.encode(errors="replace"))
@@ -127,7 +127,7 @@ class RedisProperties:
 
     @property
     def redis_address(self) -> str | None:
-        """The address for Redis clients, with the actual port, or None if this member does not serve them."""
+        """The address for Redis clients, with the actual port. None if this member does not serve Redis."""
         if self._redis.endpoints is None or self._redis.front is None:
             return None
         host, port = self._redis.endpoints.reached

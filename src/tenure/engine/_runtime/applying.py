@@ -44,8 +44,8 @@ logger = get_logger("tenure.engine")
 
 ENTRY_NORMAL, ENTRY_HOST = 0, 4  # see `_raft/types.pxd`
 HASH_EVERY = 4096  # in entries; must be equal on all members, so that they hash at the same indexes
-# The delay between stopping reads and rolling back, so that readers without the lock can finish. Only a custom
-# `StateMachine` has such readers.
+# The delay between stopping reads and rolling back. It gives readers that do not take the lock time to finish. Only a
+# custom `StateMachine` has such readers.
 GRACE_S = 0.1
 MARK_EVERY_S = 0.4  # throttles `store_passed`, since a wait for work can return early under load
 
@@ -132,7 +132,7 @@ class ApplyPump:
     # ------------------------------------------------------------------------------------------------------ commands
 
     def _groups(self, entries: Sequence[Entry]) -> Iterator[list[Command]]:
-        """Batch the commands for `apply`, omitting internal entries, skipped ones and those in the closing snapshot."""
+        """Batch the commands for `apply`. Omits entries that are internal, skipped or in the closing snapshot."""
         group: list[Command] = []
         for index, term, kind, data in entries:
             if kind != ENTRY_NORMAL or data is None or index <= self.closed_index:
@@ -244,7 +244,7 @@ class ApplyPump:
         except WrongAnswer as error:
             if self._machine.dumps:
                 raise
-            # This machine cannot roll back, but its state is consistent, so only the result is lost.
+            # This state machine cannot roll back, but its state is consistent, so only the result is lost.
             logger.error("member %d: %s.%s, at index %d", self._member, self._machine.name, error, group[0].index)
             return error.answers
         finally:
@@ -283,7 +283,7 @@ class ApplyPump:
     # -------------------------------------------------------------------------------------------- hashing and restoring
 
     def _hash(self, index: int) -> None:
-        """Report the machine's state hash for `index`, unless it was already reported."""
+        """Report the state hash for `index`, at most once per index."""
         if not self._machine.hashes or index <= self._hashed:
             return
         self._hashed = index
@@ -319,7 +319,7 @@ class ApplyPump:
         return True
 
     def _pieces(self, index: int, term: int) -> Iterable[bytes]:
-        """Return the chunks to restore. Prefer the closing snapshot if it is newer, to avoid replaying its calls."""
+        """Return the chunks to restore. Prefer the closing snapshot if it is newer, so that less must be replayed."""
         if self._start.closed is not None and index < self.closed_index:
             return self._start.closed.read()
         return self._edge.pieces(index, term) if index else iter(self._start.initial)

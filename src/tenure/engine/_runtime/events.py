@@ -86,7 +86,7 @@ def hang_notices(member: int, index: int) -> tuple[Notice, ...]:
 
 
 class Leadership:
-    """Logs one member's events, and runs the registered callbacks in order when it loses leadership.
+    """Logs one member's events, and runs the registered callbacks in order when the member loses leadership.
 
     Attributes:
         watch: reports both gains and losses of leadership.
@@ -107,7 +107,7 @@ class Leadership:
         self._lock = new_mutex()
         self._callbacks: dict[int, Callable[[], None]] = {}
         self._tickets = itertools.count()
-        self._led_term = 0  # the term in which this member is the leader, or 0 if it is not
+        self._led_term = 0  # the current term while this member is the leader, otherwise 0
         self.watch = LeadershipWatch()
         self._hung_index = 0
         self._seen = (State.FOLLOWER, 0, 0)
@@ -267,7 +267,7 @@ class EventPump(Leadership):
     ) -> None:
         """Create the pump. `other_groups` lists the handlers for all groups but the first, in order.
 
-        After half a second without events, it calls `check()` and `explain(has_leader)`.
+        After half a second without events, the pump calls `check()` and `explain(has_leader)`.
         """
         super().__init__(core, lifecycle, follow)
         self._host = core

@@ -1,8 +1,8 @@
 """Finds the code that a state machine can run, and computes its fingerprint.
 
 The walk starts at the class and its bases. It follows references to functions, classes, modules and constants within
-the user's modules. From other modules it records only names. A constant is an immutable value or a container with an
-uppercase name, unless the code assigns to that name.
+the user's modules. From other modules it records only names. Immutable values count as constants, and so do containers
+with uppercase names. A name that the code assigns to is never a constant.
 
 Class attributes that are declared local (not replicated) are walked last. They affect the fingerprint, but anything
 reachable only through them is not treated as state.
@@ -54,7 +54,7 @@ WRAPPERS: Mapping[type, tuple[str, ...]] = {
     type(functools.cache(len)): ("__wrapped__",),
 }
 
-# Each constant's initial description, so that mutating it does not change the fingerprint of members opened later.
+# Caches each constant's first description, so that members opened after a constant is mutated get the same fingerprint.
 first_descriptions: dict[int, tuple[object, str]] = {}
 
 
@@ -211,7 +211,7 @@ class Reach:
                     namespaces.append(vars(value))
 
     def _imports(self, steps: list[dis.Instruction], namespace: Mapping[str, object]) -> Iterator[types.ModuleType]:
-        """Yield the user's modules that a function imports, if they are loaded."""
+        """Yield the already loaded user modules that a function imports."""
         for step in steps:
             if step.opname == "IMPORT_NAME":
                 for name in (step.argval, f"{namespace.get('__package__')}.{step.argval}".rstrip(".")):

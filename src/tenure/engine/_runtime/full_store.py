@@ -1,4 +1,4 @@
-"""Warns when a store is at or near its memory limit, with one log message and a notice that lasts until space is freed.
+"""Warns when a store is at or near its memory limit. Logs once, and shows a notice until space is freed.
 
 A transaction that would exceed the limit is rolled back entirely. A store can therefore reject every write while
 staying just below its limit, so the warning threshold is slightly lower. Evictable data does not count, since it is

@@ -36,7 +36,7 @@ __all__ = ["GuardedMachine"]
 logger = get_logger("tenure.engine")
 
 TURN_S = 0.002
-MIN_PAUSE_S, MAX_PAUSE_S = 0.01, 1.0  # bounds on how long a pause waits for readers; late ones get the next pause
+MIN_PAUSE_S, MAX_PAUSE_S = 0.01, 1.0  # bounds on the wait for readers; a reader that misses one pause uses the next
 POLL_S = 0.0001
 SLOW_READER_S = 1.0
 REMINDER_STEPS = 30  # repeat the warning after this many `SLOW_READER_S` intervals
@@ -161,7 +161,7 @@ class GuardedMachine:
         until_s = began_s + min(max(waited_s, MIN_PAUSE_S), MAX_PAUSE_S)
         while not readers.isdisjoint(self.waiting) and now_s() < until_s:
             self._sleep(POLL_S)
-        self.waiting.difference_update(readers)  # or a reader in a blocked event loop would cause endless pauses
+        self.waiting.difference_update(readers)  # otherwise a reader in a blocked event loop would cause endless pauses
         ended_s = now_s()
         self._next_pause_s = ended_s + max(TURN_S, ended_s - began_s)
 
@@ -181,12 +181,12 @@ class GuardedMachine:
         return self._is_locked and self.is_apply_thread()
 
     def has_stopped(self) -> bool:
-        """Whether the member has failed or is closed, so that the lock may never be released."""
+        """Whether the member has failed or is closed, in which case the lock may never be released."""
         lifecycle = self._lifecycle
         return self._has_ended or self._applied.failure != 0 or lifecycle.closing.is_set() or lifecycle.forked
 
     def recent_index(self, max_age_s: float) -> int | None:
-        """Return an index whose state is less than `max_age_s` stale, or None. See rule 12 in lease-safety.md."""
+        """Return an index that is stale by less than `max_age_s`, or None. See rule 12 in lease-safety.md."""
         fresh_ns = self._applied.fresh_ns  # must be read before the clock and the index
         if fresh_ns <= 0 or not 0 <= now_ns() - fresh_ns < max_age_s * self._slowest_rate * 1e9 or self.has_stopped():
             return None
@@ -208,7 +208,7 @@ class GuardedMachine:
         self.waiting.discard(since_s)
 
     def _admits(self, index: int, since_s: float) -> bool:
-        """Return whether the reader can take the lock. If not, add it to `waiting`."""
+        """Return whether the reader can take the lock. If not, add the reader to `waiting`."""
         if self.lock.admits(index):
             return True
         self.waiting.add(since_s)

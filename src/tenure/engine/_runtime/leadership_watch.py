@@ -1,7 +1,7 @@
 """Notifies callbacks, in order, when a member gains or loses leadership.
 
-Callbacks are invoked from two places: the events thread, on each change, and the registering thread, if the member is
-already the leader. A per-callback lock ensures that the calls never overlap, and alternate between True and False.
+The events thread invokes the callbacks on each change. If the member is already the leader, `add` also invokes the new
+callback directly. A per-callback lock ensures that calls never overlap and that True and False alternate.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class LeadershipWatch:
         return lambda: self._watchers.pop(watcher, None)
 
     def update(self, leads: bool) -> None:
-        """Record whether this member is the leader, and call each callback for which that is a change."""
+        """Record whether this member is the leader, and call each callback that last saw a different value."""
         self._leads = leads
         for watcher in list(self._watchers):
             self._report(watcher)

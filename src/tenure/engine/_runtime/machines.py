@@ -23,7 +23,7 @@ MAX_GROUPS = 1024
 
 
 class Machines(NamedTuple):
-    """A host's state machines. `in_python` wraps `first`, or is None if `first` is compiled."""
+    """A host's state machines. `in_python` is a wrapper around `first`, set only if `first` is written in Python."""
 
     first: StateMachine | NativeMachine
     in_python: CheckedMachine | None

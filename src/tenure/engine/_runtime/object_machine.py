@@ -41,7 +41,7 @@ class ObjectMachine(ABC):
     def open(self, reach: Reach | None, member_id: int) -> None:
         """Prepare the machine for an engine, before its state is loaded.
 
-        `reach` lists the user-defined classes that the object's code refers to, and the names that it assigns to.
+        `reach` lists the user-defined classes and assigned names found in the object's code.
         `reach` is None if the code could not be inspected.
         """
 
@@ -82,7 +82,7 @@ class ObjectMachine(ABC):
 
     @abstractmethod
     def replay_towards(self, pieces: list[bytes]) -> ApplyOne:
-        """Return an `apply_one` that replays the commands covered by a snapshot, and raises if a result differs."""
+        """Return an `apply_one` for replaying the snapshot's commands. It raises if a command's result has changed."""
 
     @abstractmethod
     def admitting_readers(self) -> None:
@@ -90,4 +90,4 @@ class ObjectMachine(ABC):
 
     @abstractmethod
     def check_readers(self) -> None:
-        """Check whether a reader has modified the state since `admitting_readers`, and report it if so."""
+        """Report any change that a reader has made to the state since the call to `admitting_readers`."""

@@ -26,7 +26,7 @@ SPARE_BYTES = 256 << 10  # for the small files that are rewritten at startup
 
 
 def transient_failure(engine: NativeEngine) -> str | None:
-    """Return the cause of the member's failure if it is transient, otherwise None."""
+    """Return the cause of a transient failure, or None if the member has no such failure."""
     try:
         cause = engine.status().failure if engine.state is State.FAILED else None
     except Closed:
@@ -50,7 +50,7 @@ def has_disk_space(engine: NativeEngine) -> bool:
 
 
 class Reopening:
-    """Backs off between attempts to reopen a directory, since each loads the whole store. Not thread-safe."""
+    """Backs off between attempts to reopen a directory, since each attempt loads the whole store. Not thread-safe."""
 
     def __init__(self) -> None:
         self._pause_s = FIRST_PAUSE_S

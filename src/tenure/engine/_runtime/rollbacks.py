@@ -41,13 +41,13 @@ class Rollbacks:
     """Tracks failed commands for the apply thread. Only `notices` is thread-safe.
 
     Attributes:
-        undecided_index: the index of the last command that raised, or 0 if there is none or it has been skipped.
+        undecided_index: the index of the last command that raised. It is 0 initially and once that command is skipped.
     """
 
     def __init__(
         self, machine: CheckedMachine, note_exception: Callable[[int, str], None], *, member: int, skip_up_to: int
     ) -> None:
-        """`note_exception` receives each failed command's index and description, in case the member stops there."""
+        """`note_exception` receives each failed command's index and description, to report if the member stops."""
         self._machine = machine
         self._note_exception = note_exception
         self._member = member
@@ -90,7 +90,7 @@ class Rollbacks:
         self._replay_s = self._replay_began_s = 0.0
 
     def wants_snapshot(self, snapshot_s: float) -> bool:
-        """Whether replays have taken longer than a snapshot would. This rule is at worst twice as costly as optimal."""
+        """Whether replays have taken longer than a snapshot would. This policy costs at most twice the optimum."""
         return self._replay_s > max(MIN_REPLAY_S, snapshot_s)
 
     def skipped(self) -> bytes:

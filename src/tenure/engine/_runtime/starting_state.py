@@ -139,7 +139,7 @@ def restore_unless_reached(machine: CheckedMachine, pieces: Callable[[], Iterabl
 def load_newest(
     machine: ObjectMachine, closed: Sequence[ClosingSnapshot]
 ) -> tuple[ClosingSnapshot | None, Fallback | None]:
-    """Load and return the newest usable snapshot, plus a `Fallback` if a newer one was skipped for a missing field."""
+    """Load and return the newest usable snapshot. Also return a `Fallback` if a newer snapshot lacked a field."""
     fallback = None
     for snapshot in closed:
         pieces = []

@@ -36,7 +36,7 @@ class StateChanges:
             return
         self._threads.notify()
         for loop in list(self._tasks):
-            with contextlib.suppress(KeyError, RuntimeError):  # already woken by another thread, or closed
+            with contextlib.suppress(KeyError, RuntimeError):  # the loop is closed, or another thread woke it
                 loop.call_soon_threadsafe(wake, self._tasks.pop(loop))
 
     def wait(self, condition: Callable[[], object], limit_s: float) -> None:

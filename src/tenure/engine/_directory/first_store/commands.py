@@ -1,4 +1,4 @@
-"""Parses the commands in the first store's log, applying the same validation as that store did.
+"""Parses the commands in the legacy store's log, applying the same validation as that store did.
 
     command     version u8 = 1, opcode u8, flags u16, count u32, hint u64, instant i64 (ms); then its arguments
     argument    size u32, bytes
@@ -55,7 +55,7 @@ class Flag(IntEnum):
     EARLIER = 256
 
 
-# The argument count of each opcode that has a fixed one. The others take one or more arguments.
+# The opcodes that take a fixed number of arguments. All others take one or more.
 EXACTLY = {
     Opcode.SET: 2,
     Opcode.GETSET: 2,
@@ -79,7 +79,7 @@ NEEDS_INSTANT = (Opcode.EXPIREAT, Opcode.CEILING)
 
 
 class Command(NamedTuple):
-    """A parsed command from the first store's log."""
+    """A parsed command from the legacy store's log."""
 
     opcode: Opcode
     flags: int
@@ -89,7 +89,7 @@ class Command(NamedTuple):
 
 
 def parse(data: bytes, *, inside: bool = False) -> Command | None:
-    """Parse a command, or return None if the first store rejected it as malformed. Set `inside` within a batch."""
+    """Parse a command, or return None if it is malformed. `inside` means that it is part of a batch."""
     if len(data) < HEAD.size or data[0] != VERSION:
         return None
     _, number, flags, count, hint, instant = HEAD.unpack_from(data)

@@ -24,7 +24,7 @@ def text(value: bytes) -> bytes:
 
 
 class Effects:
-    """Encodes changes to database 0, the first store's only database. Expiry times are in ms, or 0 for none."""
+    """Encodes changes to database 0, the legacy store's only database. Expiry times are in ms; 0 means never."""
 
     def __init__(self) -> None:
         self.written = bytearray()
@@ -57,7 +57,7 @@ class Effects:
 
 
 def entry(units: int, time_ms: int | None, changes: bytes) -> bytes:
-    """Build a log entry that advances the store's version by `units`. Pass None for `time_ms` if it is unchanged."""
+    """Build a log entry that advances the store's version by `units`. `time_ms=None` leaves the clock unchanged."""
     return ENTRY_FORMAT + UNIT * units + (b"" if time_ms is None else TIME + encode_varint(time_ms)) + changes
 
 
@@ -73,7 +73,7 @@ def chunks(items: Iterable[tuple[bytes, bytes, int]], least_bytes: int) -> Itera
 
 
 def dump(items: Iterable[tuple[bytes, bytes, int]], size: int, *, version: int, time_ms: int) -> Iterator[bytes]:
-    """Return the chunks of a snapshot that holds `items` at `version`. `size` is their approximate size in bytes."""
+    """Return the chunks of a snapshot of `items` at `version`. `size` is the items' approximate size in bytes."""
     store = StoreDriver()
     time: int | None = time_ms
     for changes in chunks(items, max(CHUNK_BYTES, size // max(version, 1) + 1)):

@@ -1,4 +1,4 @@
-"""Reads a data directory written by the first store, without changing it. The directory must not be in use.
+"""Reads a data directory in the legacy store format, without changing it. The directory must not be in use.
 
 Old segments and snapshots have the same layout as current ones. Only their payloads differ, as the version in the
 identity file indicates. We can therefore reuse the current log reader, by pointing it at a temporary directory with
@@ -48,7 +48,7 @@ LOOKED_BACK = 1000
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """The contents of a data directory written by the first store.
+    """The contents of a data directory in the legacy store format.
 
     Attributes:
         folder: the directory's path.
@@ -96,7 +96,7 @@ def belongs_to_store(name: str) -> bool:
 
 
 def is_first(folder: Path) -> bool:
-    """Whether the first store wrote this directory.
+    """Whether the directory is in the legacy store format.
 
     Raises:
         StorageError: the directory has no member data, or its identity file is unreadable.
@@ -113,7 +113,7 @@ def is_first(folder: Path) -> bool:
 
 
 def read(folder: Path) -> Source:
-    """Read a directory written by the first store, without loading the snapshot's contents.
+    """Read a directory in the legacy store format, without loading the snapshot's contents.
 
     Raises:
         StorageError: the directory is damaged, and the first release would refuse it too.
@@ -163,7 +163,7 @@ def owner_of(folder: Path) -> tuple[bytes, int]:
 
 
 def with_current_version(identity: bytes) -> bytes:
-    """Return the identity with the current format version."""
+    """Return a copy of the identity file's bytes, updated to the current format version."""
     patched = bytearray(identity)
     struct.pack_into("<I", patched, VERSION_AT, TODAYS_VERSION)
     struct.pack_into("<I", patched, CHECKSUM_AT, crc32c(patched[CHECKED_FROM:], crc32c(patched[:CHECKSUM_AT])))
@@ -219,7 +219,7 @@ def segment_bytes(segments: list[Path]) -> int:
 
 
 def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: Roster) -> tuple[int, bool]:
-    """Return the snapshot's last index that is not a membership change, and whether that is certain.
+    """Return the index of the snapshot's last entry, ignoring membership changes, and whether the index is reliable.
 
     The log usually still contains the snapshot's last entries. If not, as when a new member received the snapshot from
     the leader, we fall back on the roster, which records additions and removals but not promotions or demotions.
@@ -241,7 +241,7 @@ def voters_are_founders(snapshot: Snapshot, roster: Roster) -> bool:
 
 
 def kinds(segments: list[Path], last: int) -> dict[int, tuple[int, int]]:
-    """Map `last` and the indexes just before it to their term and kind, if the segments still have them."""
+    """Return `{index: (term, kind)}` for entry `last` and those just before it, omitting any no longer on disk."""
     entries: dict[int, tuple[int, int]] = {}
     newest = 0
     for path in segments:

@@ -1,7 +1,7 @@
-"""A reimplementation of the first store that executes a command and returns the equivalent effects.
+"""A reimplementation of the legacy store that executes a command and returns the equivalent effects.
 
-A command's timestamp is the proposer's, or the previous timestamp plus one if that is greater. Expiry is checked
-against it. An expired key counts as absent, but stays until a command removes it.
+A command's timestamp is `max(proposed timestamp, previous timestamp + 1)`, and serves as the current time in expiry
+checks. An expired key counts as absent, but stays until a command removes it.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ MAX_DIGITS = 19
 
 
 def is_dump(state: bytes) -> bool:
-    """Whether a snapshot starts with the first store's magic bytes."""
+    """Whether a snapshot starts with the legacy store's magic bytes."""
     return state[: len(DUMP_NAME)] == DUMP_NAME
 
 
 class FirstStore:
-    """The first store's state at one entry of the log."""
+    """The legacy store's state as of a given log entry."""
 
     def __init__(self) -> None:
         self.items: dict[bytes, tuple[bytes, int]] = {}  # key -> (value, expiry time in ms or 0 for none)
@@ -47,7 +47,7 @@ class FirstStore:
 
     @property
     def time_ms(self) -> int:
-        """The latest time at which any expiry may have been checked. The converted store's clock starts here."""
+        """The latest time that an expiry check may have used. The converted store's clock starts at this time."""
         return max(self.timestamp, self.ceiling) >> COUNTER_BITS
 
     def load(self, state: bytes) -> None:
@@ -76,7 +76,7 @@ class FirstStore:
         return ((key, value, end) for key, (value, end) in self.items.items())
 
     def apply(self, data: bytes) -> bytes:
-        """Execute a logged command and return its effects, which are empty if the first store rejected it."""
+        """Execute a logged command and return its effects. A rejected command has no effects."""
         command = parse(data)
         if command is not None:
             self.timestamp = max(command.hint, self.timestamp + 1)
@@ -142,7 +142,7 @@ class FirstStore:
                     self.ceiling = max(self.ceiling, command.instant << COUNTER_BITS | (1 << COUNTER_BITS) - 1)
 
     def set_where(self, command: Command) -> None:
-        """Execute SET or CAS, which sets the key only if its current value meets the condition."""
+        """Execute SET or CAS. The key is set only if its current value meets the command's condition."""
         key, value, flags = command.arguments[0], command.arguments[-1], command.flags
         before = self.find(key)
         if command.opcode is Opcode.SET:
@@ -155,7 +155,7 @@ class FirstStore:
             self.put(key, value, before[1] if before and flags & Flag.KEEPTTL else command.instant)
 
     def append(self, key: bytes, tail: bytes) -> None:
-        """Execute APPEND, with the first store's limit on value size."""
+        """Execute APPEND, with the legacy store's limit on value size."""
         before = self.find(key)
         if len(tail) + (len(before[0]) if before else 0) > LONGEST_APPENDED:
             return
@@ -176,7 +176,7 @@ class FirstStore:
             self.put(key, b"%d" % total, 0 if before is None else before[1])
 
     def set_end(self, command: Command) -> None:
-        """Execute EXPIREAT, or PERSIST, whose expiry time is 0."""
+        """Execute EXPIREAT or PERSIST. For PERSIST, the expiry time is 0."""
         key = command.arguments[0]
         before = self.find(key)
         if before is None or not may_end(command, before[1]):

@@ -1,4 +1,4 @@
-"""Translates the first store's log to the current format, keeping each entry's index and term.
+"""Translates the legacy store's log to the current format, keeping each entry's index and term.
 
 Every member must arrive at the same state and versions, whether it replays the log or starts from a snapshot. An old
 snapshot records a log index but no version, so the store's version is set to the index of the last entry. Membership
@@ -30,17 +30,17 @@ NewEntry = tuple[int, int, bytes, int]  # term, index, data, kind
 
 
 def group_nonce(cluster_id: bytes) -> int:
-    """Derive the nonce that distinguishes this group from others of the same name. It must never change."""
+    """Derive the nonce that distinguishes this group from others of the same name. Never change this formula."""
     return int.from_bytes(hashlib.sha256(b"upgraded" + cluster_id).digest()[:8], "little") | 1
 
 
 def has_commands(entries: Iterable[Entry]) -> bool:
-    """Whether a log was written by the first store rather than by a Python state machine."""
+    """Whether a log was written by the legacy store rather than by a Python state machine."""
     return any(entry.kind == NORMAL and parse(entry.data) is not None for entry in entries)
 
 
 def with_founders(source: Source) -> Iterator[NewEntry]:
-    """Yield the log with its first, empty entry replaced by a founding entry.
+    """Yield the log, replacing its empty first entry with one that lists the group's founding members.
 
     Raises:
         StorageError: the first entry is not an empty, normal entry.
@@ -58,7 +58,7 @@ def with_founders(source: Source) -> Iterator[NewEntry]:
 
 
 def translated(entries: Iterable[NewEntry], store: FirstStore, version: int) -> Iterator[NewEntry]:
-    """Yield the entries with effects in place of commands, applying each to `store`."""
+    """Apply each entry's command to `store`, and yield an entry that holds the resulting effects."""
     for term, index, data, kind in entries:
         if kind != NORMAL:
             yield term, index, data, kind

@@ -1,8 +1,8 @@
-"""Converts a stopped member's data directory from the first store's format, in place.
+"""Converts a stopped member's data directory from the legacy store format, in place.
 
 The new files are written and synced in the `upgraded` subdirectory before any old file is moved, so a crash at that
-stage leaves the old directory intact. `swap.py` then swaps them in. If the swap is interrupted, the next call to
-`upgrade` resumes it. The old files are kept until an operator removes them.
+stage leaves the old directory intact. `swap.py` then swaps the new files in. The next call to `upgrade` resumes an
+interrupted swap. The old files are kept until an operator removes them.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ def upgrade(
     dry_run: bool = False,
     progress: Progress = lambda _done, _all: None,
 ) -> Upgraded | None:
-    """Convert a directory, or resume an interrupted conversion. Returns None if it has the current format.
+    """Convert a directory, or resume an interrupted conversion. Returns None if no conversion is needed.
 
     Args:
         directory: the directory of a stopped member.
@@ -200,7 +200,7 @@ def translate(source: Source) -> Translation:
     """Return the new log, which is generated lazily.
 
     Raises:
-        StorageError: the snapshot cannot be read, or its converted version might differ from that on other members.
+        StorageError: the snapshot cannot be read, or other members might derive a different store version.
     """
     entries = with_founders(source)
     store = FirstStore()
