@@ -4,6 +4,6 @@
                                            |-> Copy: the store in memory, and its `Ledger`
                                            `-> `drafts`: the next row
 
-Each process has one `Instance` of a store, which runs on tenure's background thread. Callers hand it their requests as
+Each process has one `Instance` per store. The instance runs on tenure's background thread and receives requests as
 `Call` objects.
 """

@@ -39,7 +39,7 @@ NOT_A_URL = (
 
 
 def schema_of(name: str) -> str:
-    """Validate a store's name, and return the name of its SQL schema, which needs no escaping inside quotes."""
+    """Validate a store's name and return its SQL schema name. The result needs no escaping inside quotes."""
     if type(name) is not str or not NAME.fullmatch(name):
         raise refuse("name", f"{name!r} must consist of 1 to 56 letters, digits, underscores or hyphens")
     return f"tenure_{name}"
@@ -218,7 +218,7 @@ def parameters_of(url: str) -> dict[str, str]:
 
 
 def refuse_unknown_parameter(url: str) -> None:
-    """Raise `InvalidArgument` for a URL parameter that libpq does not know, unless it may be part of a password."""
+    """Raise `InvalidArgument` for an unknown URL parameter, unless the parameter might be part of a password."""
     known = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()} | {"ssl", "requiressl"}
     for pair in url.partition("?")[2].split("&"):
         name = unquote(pair.partition("=")[0])

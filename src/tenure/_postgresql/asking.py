@@ -67,7 +67,7 @@ async def ask_async(instance: Instance, request: bytes, limit_s: float, *, is_re
 def result_of(call: Call, instance: Instance) -> bytes:
     if isinstance(outcome := call.outcome, bytes):
         return outcome
-    if outcome is None:  # if a signal handler forked, the parent is still running this call
+    if outcome is None:  # in a child forked by a signal handler, assume that the parent sends the request
         raise late_error(instance.diagnosis(), is_sent=not call.withdraw() or not instance.here[0])
     raise late_error(instance.diagnosis(), is_sent=False) if type(outcome) is Timeout and call.is_forsaken else outcome
 
@@ -96,7 +96,7 @@ def await_first_copy(instance: Instance) -> None:
 
 
 def end(instance: Instance, limit_s: float) -> None:
-    """Give the instance up to `limit_s` seconds for its pending writes and snapshot, then close it."""
+    """Wait up to `limit_s` seconds for pending writes and snapshots, then close the instance."""
     helper = background()
     try:
         with contextlib.suppress(Overdue, RuntimeError):

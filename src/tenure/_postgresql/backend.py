@@ -47,7 +47,7 @@ MAX_READ_PAUSE_S = 0.25  # each read runs a statement on the application's datab
 
 
 def traits_of(terms: Terms) -> Traits:
-    """Describe how a PostgreSQL store behaves differently from a Raft group, with or without `shared=True`."""
+    """Describe how a PostgreSQL store (shared or not) differs from a Raft group."""
     return Traits(
         max_read_pause_s=MAX_READ_PAUSE_S,
         write_pause_s=WRITE_PAUSE_S,
@@ -85,7 +85,7 @@ class InstanceBackend(Backend):
 
     @property
     def data_scope(self) -> tuple[str, ...]:
-        """Identifies the data by store name alone, since different URLs can point to the same database."""
+        """A key that identifies the data. It omits the URL, since different URLs can point to the same database."""
         return ("postgresql", self._terms.address.name)
 
     def _begin(self) -> Local:
@@ -195,7 +195,7 @@ class InstanceBackend(Backend):
     def watched_view(self) -> View:
         """Return a view of the local copy, and keep polling the database so that watchers see new changes.
 
-        Raises if the store was closed, or the instance has stopped permanently.
+        Raises if the store is closed or the instance has stopped permanently.
         """
         local = self._local()
         local.instance.check()
@@ -206,8 +206,8 @@ class InstanceBackend(Backend):
     def allow_all_kinds(self) -> tuple[int, int, bool]:
         """Upgrade the store, so that it allows every kind of change that this release can write (rules 24 and 28).
 
-        Returns the highest allowed effect kind before and after the upgrade, and whether this call enabled seamless
-        epochs (see `rows.Epoch`).
+        Returns (old limit, new limit, whether this call enabled seamless epochs). The limit is the highest allowed
+        effect kind. See `rows.Epoch` for seamless epochs.
         """
         instance, deadline, states = self.instance, now_s() + self._timeout_s, list[tuple[int, bool, bool]]()
         while not states or not states[-1][2]:

@@ -63,8 +63,8 @@ class Call:
         is_read: whether the request is read-only. A read appends a row only if it encounters an expired key.
         leases: a bit mask that selects the `read_mostly` key prefixes to request read leases for.
         outcome: the store's answer, or the error; None while the call is pending.
-        is_fenced: whether a statement sent after the call began has fetched the log up to its end.
-        is_in_doubt: whether the request may have been executed in a part of the log that is no longer available.
+        is_fenced: whether the log has been read to its end by a statement that was sent after the call began.
+        is_in_doubt: whether the request's outcome may be in log rows that are no longer available.
         due_at: when the next statement should be sent for this call.
         forsaken_at: when the caller stopped waiting.
     """
@@ -102,7 +102,7 @@ class Call:
         return self._decision.setdefault(None, SENT) is SENT
 
     def mark_unsent(self) -> None:
-        """Undo `mark_sent` after the first attempt to send the request left no trace in the database."""
+        """Undo `mark_sent`. Only valid if the request has left no trace in the database."""
         self._decision.clear()
 
     @property
@@ -112,11 +112,11 @@ class Call:
 
     @property
     def is_forsaken(self) -> bool:
-        """Whether the caller has given up on the result. It may still be waiting for the request to be cancelled."""
+        """Whether the caller has given up on the result, even if it is still waiting for the cancellation."""
         return self.forsaken_at != math.inf
 
     def end(self, outcome: bytes | TenureError) -> None:
-        """Set the outcome, and wake the caller."""
+        """Set the outcome and wake the caller."""
         self.outcome = outcome
         self._wake()
 

@@ -1,4 +1,4 @@
-"""`GroupTime`: estimates the store's shared time from PostgreSQL's clock readings. It errs on the low side.
+"""`GroupTime`: estimates the store's shared time from PostgreSQL's clock, preferring to underestimate.
 
 All processes of a store measure TTLs in *group time*, which is the database's clock minus a *skew*. The skew is
 adjusted to cancel out jumps of that clock. Each log row records its group time and skew, and the database rejects the
@@ -132,8 +132,8 @@ class GroupTime:
     def note_append(self, took_s: float, *, was_in_time: bool) -> None:
         """Increase the slack after a row was rejected as late, or reset it after a row arrived in time.
 
-        Two consecutive slow statements suggest queueing, as in a connection pooler. A single one may just mean that
-        this process was paused.
+        Two slow statements in a row suggest queueing, for example in a connection pooler. One slow statement may just
+        mean that this process was paused.
         """
         self._doublings = 0 if was_in_time else min(self._doublings + 1, 5)
         self._queued_ms = 0 if was_in_time else 3 * min(int(took_s * 1000), self._round_trips[-1])

@@ -36,7 +36,7 @@ class Connection:
     Attributes:
         made_at: the `now_s` time at which the connection was opened.
         reached: the server's name, numeric address and port.
-        is_open: False once the connection is closed, even if the server closed it while it was idle.
+        is_open: False once either side has closed the connection, even between statements.
     """
 
     def __init__(self, connection: psycopg.Connection[Any]) -> None:
@@ -95,7 +95,7 @@ class Connection:
         self.close()
 
     async def run(self, text: bytes, silence_s: float) -> PGresult | None:
-        """Run SQL, and return the last result set, or None. Raises `Silence` if nothing arrives for `silence_s`."""
+        """Run SQL and return the last result set, if any. Raises `Silence` if nothing arrives for `silence_s`."""
         self._is_busy = True
         try:
             rows, failure = await self._results(text, silence_s)

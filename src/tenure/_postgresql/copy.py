@@ -1,8 +1,8 @@
 """`Copy`: this process's in-memory copy of the store, built by applying the rows of the log. No I/O.
 
 Readers always use the same state machine, whose version must never decrease. So if the database loses rows that readers
-have already seen, the surviving log is loaded into a second state machine. That state is copied to the readers' machine
-only after a new epoch has raised its version above any that they have seen (rule 20).
+have already seen, the surviving log is loaded into a second state machine. Its contents are copied to the readers'
+machine only after a new epoch has raised the version above any that readers have seen (rule 20).
 
 An epoch starts with a row that records a change of server. A `Driver` applies rows to a state machine. Rule numbers
 refer to docs/internals/design/0020-postgresql.md.
@@ -78,7 +78,7 @@ class Copy:
     def drop(self, *, is_lost: bool) -> None:
         """Discard the ledger, because the log no longer has the copy's last row.
 
-        With `is_lost`, the database has lost that row. Otherwise the row was trimmed from the start of the log.
+        `is_lost` is true if the database lost that row, and false if the row was trimmed from the start of the log.
         """
         self._was_cut = self.driver is self.shown and not is_lost
         self.left = self.left or self.ledger
@@ -142,7 +142,7 @@ class Copy:
     def may_evaluate(self, post: Post, now_ms: int) -> bool:
         """Whether this process may execute `post`, a pending request of another process (rule 5).
 
-        The request must be known to be unanswered, must not have expired, and must belong to the current epoch.
+        The request must be definitely unanswered, unexpired, and from the current epoch.
         """
         assert self.ledger is not None
         is_open = post.id not in self._answered and post.after >= self._seen_after

@@ -63,7 +63,7 @@ WRONG_OPTION_STATES = {"42704", "42601", "22023", "55P02"}  # SQLSTATEs for an i
 
 
 class ServerError(Exception):
-    """A connection or a statement has failed. The store's background task retries, whatever the cause.
+    """A connection or statement failed. The store's background task retries regardless of the cause.
 
     Attributes:
         error: the exception class to raise to callers if an operator must fix the problem; None for an outage.
@@ -77,12 +77,12 @@ class ServerError(Exception):
 
     @property
     def is_lasting(self) -> bool:
-        """Whether the cause is wrong configuration or credentials, so that `tenure.open` raises instead of retrying."""
+        """Whether the configuration or credentials are wrong. If so, `tenure.open` raises instead of retrying."""
         return self.error in {Unauthorized, InvalidArgument}
 
 
 class Silence(ServerError):
-    """A connection attempt or a statement has timed out. The server may only be slow."""
+    """A connection attempt or statement timed out. The server may just be slow."""
 
 
 def one_line(text: str) -> str:
@@ -92,7 +92,7 @@ def one_line(text: str) -> str:
 def of_connecting(text: str, state: str = "") -> ServerError:
     """Convert libpq's message about a failed connection attempt to a `ServerError`.
 
-    The server's part of the message may be in any language, so pass its SQLSTATE as `state` if that is known.
+    The server's part of the message may be in any language, so also pass the SQLSTATE (`state`) when available.
     """
     detail = one_line(text).removeprefix("connection failed: ")
     if REFUSED_ACCESS.search(text) or state == "42501":

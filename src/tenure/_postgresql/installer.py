@@ -39,7 +39,7 @@ class Installer:
     """Checks each new connection once. Only the store's background task uses it. Failures raise `ServerError`.
 
     Attributes:
-        is_writable: whether the database role could append to the log table at the last check, or has appended since.
+        is_writable: whether the database role may append to the log table, based on the last check or append.
         is_read_only: whether the session was read-only at the last check.
     """
 

@@ -2,7 +2,7 @@
 
 The store's log is a table. Each SQL statement fetches the rows that the copy is missing, and may also try to append the
 next row (an *offer*). If several processes try, the first to commit wins. Between statements, the task writes snapshots
-and trims the log. It runs only while there are pending calls or an open connection, and an idle instance sends nothing.
+and trims the log. The task runs only while calls are pending or a connection is open. An idle instance sends nothing.
 
 An *epoch* is the sequence of rows written on one server between restarts or failovers. Rule numbers refer to
 docs/internals/design/0020-postgresql.md.
@@ -54,7 +54,7 @@ logger = get_logger("tenure.postgresql")
 FIRST_RETRY_S, LAST_RETRY_S = 0.02, 1.0
 BACK_OFF_S = 0.2  # delay after the server rejects an append
 DUTY_BACK_OFF_S = 2.0  # delay after a rejected maintenance row; exceeds the retry delay, so that reads can run
-ABSENCE_S = 30.0  # after this long without a reply, the primary may have changed and changed back (rule 28)
+ABSENCE_S = 30.0  # after this long without a reply, we may have missed a switchover and a switch back (rule 28)
 NO_EPOCH = (
     "the server is rejecting writes, and its log lacks rows that this instance has already seen: "
     "point the address at the primary, make the server writable, or restart this process"
@@ -108,7 +108,7 @@ class Instance:
         self._lost_row: int | None = None  # the number of a row that the database lost, to report after reloading
         self._id = new_id()
         self._has_reached_end = False  # whether this connection has read to the end of the log
-        self._end: Callable[[], TenureError] | None = None  # once stopped, creates the error for new calls
+        self._end: Callable[[], TenureError] | None = None  # set on stop; creates the error for later calls
         self._noted_error: tuple[float, str] = (-math.inf, "")
         self._failures = 0  # consecutive failures
         self._retry_at = self._append_at = self._duty_at = 0.0
@@ -273,7 +273,7 @@ class Instance:
         return self.author.offer(own)
 
     def _may_write_unasked(self) -> bool:
-        """Whether the instance may append a row that no caller asked for, to record an epoch, a lease or an expiry."""
+        """Whether the instance may append a housekeeping row (for an epoch, lease or expiry) without a request."""
         return self.installer.is_writable and now_s() >= self._duty_at
 
     def _needs_epoch(self) -> bool:
@@ -410,8 +410,8 @@ class Instance:
     def _note_refusal(self, failure: ServerError, first: list[Call]) -> None:
         """Back off from appending after the server rolled back a statement. Reads are not affected.
 
-        `first` lists the calls that were being sent for the first time. They are marked as unsent, and fail unless the
-        error is an outage.
+        `first` lists the calls that were being sent for the first time. They are marked as unsent. During an outage
+        they stay queued; any other error fails them.
         """
         self._append_at = now_s() + BACK_OFF_S * chance.uniform(0.25, 1)
         self._duty_at = now_s() + DUTY_BACK_OFF_S

@@ -23,7 +23,7 @@ class Ledger:
         prefixes: the key prefixes that are leased to readers, or whose leases are running out.
         seen_ms: for each closing prefix, when the wait for its leases to expire began (rule 15).
         unsaved_bytes: the total size of the rows appended since the last attempt to write a snapshot.
-        attempt: the row number and time of that attempt, or None once a process has started to verify it.
+        attempt: that attempt's (row number, time). Reset to None when a process starts verifying the snapshot.
     """
 
     def __init__(self, number: int, row_hash: bytes, summary: Row) -> None:

@@ -2,7 +2,7 @@
 
 A *post* is a pending request that is stored in the database so that any process can execute it. Maintenance sends one
 SQL statement at a time, interleaved with the application's requests. Before writing a snapshot, a process announces the
-*attempt* in a log row, so that another process can check later whether it succeeded. See rule 22 of
+*attempt* in a log row, so that another process can later check that the snapshot exists. See rule 22 of
 docs/internals/design/0020-postgresql.md.
 """
 
@@ -32,10 +32,10 @@ __all__ = ["Maintenance"]
 
 logger = get_logger("tenure.postgresql")
 
-SNAPSHOT_BYTES = 2 << 20  # a snapshot is due after this many bytes of rows, or the store's size if that is larger
+SNAPSHOT_BYTES = 2 << 20  # a snapshot is due once the log has grown by max(this, the store's size)
 SWEEP_POSTS, SWEEP_S = 1000, 30.0  # a process deletes expired posts after this many posts or seconds
 MEASURE_S = 10.0
-ENDED_MS = 1000  # sweeps skip posts that expired more recently than this, since an append may be deleting them
+ENDED_MS = 1000  # recently expired posts are left alone for this long, since an append may be deleting them
 
 
 class Maintenance:

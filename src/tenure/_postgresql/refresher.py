@@ -24,7 +24,7 @@ __all__ = ["Refresher", "watched_age_s"]
 LEASED_AGE_S = 1.0  # the length of a prefix's read lease
 WATCHED_AGE_S = 1.0  # the default `max_age` of a copy that has watchers
 SHORTEST_S, LONGEST_S = 0.01, 86400.0  # bounds of the poll period
-LINGER_POLLS, LINGER_S = 10, 10.0  # polling outlasts the last read by this many polls or seconds, whichever is shorter
+LINGER_POLLS, LINGER_S = 10, 10.0  # polling stops this many polls or seconds after the last read, whichever is first
 ATTEMPT_S = 5.0
 RETRY_S = 1.0  # the longest delay after a failed poll
 CLOCK = 7 / 8  # safety factor for `max_age`, in case this machine's clock runs slow
@@ -58,7 +58,7 @@ class Refresher:
         self._is_stopped = False
 
     def notice(self) -> None:
-        """Wake the polling task if reads need a fresher copy, or more leases, than it currently provides."""
+        """Wake the polling task if reads now need a fresher copy or more leases."""
         max_age_s, bits = self._cell.use.look()
         if bits & ~self._bits or period_of(max_age_s, bits) < self._period_s:
             background().post(self._wake)

@@ -59,7 +59,7 @@ class Record:
     KINDS = 5  # u8: the highest effect type code that rows may contain
     ATTEMPT = 6  # u8: 1 if the writer will take a snapshot at this row, 0 if it will verify the previous snapshot
     ARRIVAL = 128  # i64, following an EPOCH record: see `Epoch.arrival`
-    SEEN = 129  # time i64, key prefix; the row that closes the prefix is known to have committed before that time
+    SEEN = 129  # time i64, key prefix; the row that marked the prefix CLOSING was committed before that time
     CONTINUES = 130  # i64, following an EPOCH record: see `Epoch.continues`
     SEAMLESS = 131  # no content; enables seamless epochs from this row on
 
@@ -107,7 +107,7 @@ class Server(NamedTuple):
         return b"%d/%d" % self[:2]
 
     def continues(self, former: Server) -> bool:
-        """Whether this is known to be the same server as `former`, possibly restarted, so that no row was lost."""
+        """Whether this is definitely the same server as `former`, possibly restarted. If so, no row was lost."""
         return self.timeline != 0 and self[1:] == former[1:]
 
 
@@ -117,9 +117,9 @@ class Epoch(NamedTuple):
     A *seamless* epoch is a special case that only advances the store's version, without any change of server.
 
     Attributes:
-        arrival: the version of the first epoch on this server, if there have only been restarts since. Otherwise 0.
+        arrival: after a restart or seamless epoch, the version of the first epoch on this server. Otherwise 0.
         continues: for a seamless epoch, the version of the last ordinary epoch. Otherwise 0.
-        version: the store's version at the start of the epoch, which identifies the epoch.
+        version: the store's version when the epoch started. It also serves as the epoch's id.
         grants_from_ms: no lock is granted before this time, since a failover may have lost held locks.
     """
 
@@ -135,7 +135,7 @@ class Epoch(NamedTuple):
         return self.continues or self.version
 
     def is_continued_by(self, later: Epoch) -> bool:
-        """Whether `later` is this epoch, or all epochs after this one up to `later` are seamless."""
+        """Whether `later` is this epoch, or was reached from it through seamless epochs only."""
         return later.unbroken_from in {self.unbroken_from, self.version} and self[1:3] == later[1:3]
 
     @property
@@ -175,8 +175,8 @@ class Row:
         skew_ms: the database's clock minus group time.
         ahead_ms: how far the database's clock was ahead of the writer's wall clock. May be slightly underestimated.
         seen_ms: for each CLOSING prefix, when the wait for its leases to expire began (rule 15).
-        allows_seamless: whether the row enables seamless epochs. They need enabling because they terminate watches in
-            processes that run the older version 39ca597c (rule 28).
+        allows_seamless: whether the row enables seamless epochs. They are opt-in because they terminate watches in
+            processes that run the older release `39ca597c` (rule 28).
     """
 
     time_ms: int

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 __all__ = ["REPLACED", "Servers", "next_epoch"]
 
-LEAP = 1 << 32  # how far a new epoch advances the version when the database's clock is too far behind to supply it
+LEAP = 1 << 32  # a new epoch adds this to the version if the database's clock is too far behind to use
 REPLACED = (
     "the server is a former primary: point the address at the current primary, "
     "or restart this process if you intend to switch back to this server"
@@ -28,7 +28,7 @@ REPLACED = (
 class Servers:
     """Tracks which server this process uses.
 
-    Which of two servers is newer is decided by the epochs in their logs, not by which one was contacted last.
+    To decide which of two servers is newer, it compares the epochs in their logs. The order of contact is irrelevant.
 
     Attributes:
         present: the most recently accepted server.
@@ -41,9 +41,9 @@ class Servers:
     async def check(self, tables: Tables, server: Server, own: Ledger | None) -> None:
         """Raise `ServerError` if `server`, which `tables` is connected to, is a former primary.
 
-        `own` is the ledger of this process's copy of the store. A former primary lacks the copy's last row, but so may
-        a newly promoted or restored server. To tell them apart, look at the last epoch in the server's log. Only a
-        former primary has a last epoch that started on that same server and is older than the copy's epoch.
+        `own` is the ledger of this process's copy of the store. A former primary lacks the copy's last row, but a newly
+        promoted or restored server may lack it too. The last epoch in the server's log tells them apart: on a former
+        primary, that epoch started on the server itself and is older than the copy's epoch.
         """
         if own is None or is_same(server, own.epoch.server):
             return

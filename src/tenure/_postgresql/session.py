@@ -49,7 +49,7 @@ FAILED = b"failed "
 
 
 class GrowingTimeout:
-    """A multiplier for a timeout. It doubles after each timeout, and resets to 1 after `memory_s` without one."""
+    """A timeout multiplier. It doubles whenever an attempt times out, and resets after `memory_s` with no timeouts."""
 
     def __init__(self, memory_s: float = math.inf) -> None:
         self._memory_s = memory_s
@@ -61,7 +61,7 @@ class GrowingTimeout:
         return self._factor if now_s() < self._until else 1
 
     def grow(self) -> None:
-        """Double the multiplier, because an attempt has timed out."""
+        """Double the multiplier after an attempt times out."""
         self._factor, self._until = min(2 * self.factor, MAX_FACTOR), now_s() + self._memory_s
 
     def keep(self) -> None:

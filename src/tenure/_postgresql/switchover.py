@@ -62,8 +62,8 @@ class Switchover:
 async def check_continuation(tables: Tables, present: Server, own: Ledger | None) -> None:
     """Raise `ServerError` unless the log in `tables` continues the log that this process has been following.
 
-    `present` is the current server, and `own` is the local copy's ledger. If the new server has already trimmed the
-    copy's last row, it is accepted only if it is a physical copy of `present` on a later WAL timeline.
+    `present` is the current server, and `own` is the local copy's ledger. The new server may already have trimmed the
+    ledger's last row. In that case, the server must be a physical copy of `present` on a later WAL timeline.
     """
     server = await tables.server()
     is_related = server.system != 0 and (server.system, server.table) == (present.system, present.table)

@@ -137,7 +137,7 @@ class Reply(NamedTuple):
             - end: the reply reaches the end of the log.
             - more: there are more rows to fetch.
             - cut: the instance's last row has been trimmed.
-            - lost: that row is missing or different.
+            - lost: the instance's last row is missing or different.
             - standby: the server is not a primary.
     """
 
@@ -253,7 +253,7 @@ class Tables:
             text_of(offer.body), ~author, list_of(offer.answered), list_of(offer.topics), list_of(offer.heeded),
             posts, offer.rivals,
         )  # fmt: skip
-        # A direct call is faster and catches its own errors, but only if the function exists and is up to date.
+        # A direct call is faster, but only an existing, up-to-date function keeps errors out of the server's log.
         if not self._is_outdated and now_s() < self._answered_at + RECENT_S:
             call = b"SELECT @.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b',%d)" % arguments
         else:
@@ -354,7 +354,7 @@ class Tables:
         return a2b_base64(fields[0])
 
     async def add_piece(self, snapshot: Snapshot, piece: bytes) -> Snapshot:
-        """Write a snapshot's next chunk, and return its metadata with the chunk count incremented."""
+        """Write the next chunk, and return `snapshot` with its chunk count incremented."""
         arguments = b"%d|%d|%d|%b" % (snapshot.id, snapshot.pieces, snapshot.number, text_of(piece))
         await self._row(MAINTENANCE + concealed(ADD_PIECE, arguments), self._bulk)
         return snapshot._replace(pieces=snapshot.pieces + 1)

@@ -163,7 +163,7 @@ class Background:
     def post(self, function: Callable[..., object], *arguments: object) -> None:
         """Queue a call to `function` on the background thread, and return immediately. Calls run in order.
 
-        If no thread can be started now, the next call tries again.
+        If the thread cannot be started now, the next `post` tries again.
         """
         if self.here[0]:
             self._notes.append((function, arguments))
@@ -247,8 +247,8 @@ class Background:
     def stand_in(self, function: Callable[..., T], *arguments: object) -> T | None:
         """Call `function` on a helper thread (see `aside`), with exclusive access to the background tasks' state.
 
-        This avoids waking the background thread. `function` must not block or use the event loop. If the background
-        thread stays busy or is about to resume, `function` is not called and the result is None.
+        This avoids waking the background thread. `function` must not block or use the event loop. Returns None without
+        calling `function` if the background thread stays busy or is about to resume.
         """
         if self._awake.locked() or not self._turn.acquire(timeout=STAND_IN_S):
             return None
@@ -376,7 +376,7 @@ class Background:
         while self._is_wanted() and not sys.is_finalizing():
             try:
                 with contextlib.closing(_socket.socket()), contextlib.closing(_socket.socket()):
-                    pass  # probe first: a partly built loop prints an error when it is collected
+                    pass  # check for free descriptors first: a half-built loop prints an error when collected
                 return new_loop(self._turn, self._awake)
             except OSError as error:
                 if error.errno not in (errno.EMFILE, errno.ENFILE):
@@ -422,7 +422,7 @@ class Helper:
         start_new_thread(self._serve, ())
 
     def give(self, work: Callable[[], Callable[[], None]]) -> None:
-        """Run `work` on this thread. It must return a callback that reports its outcome."""
+        """Run `work` on the helper thread. `work` must return a callback that reports the outcome."""
         self._work.append(work)
         self._given.release()
 

@@ -50,7 +50,7 @@ def started_worker(frames: list[FrameType]) -> Any:
 
 
 def has_started() -> bool:
-    """Whether the pool may already have forked, so that its children would miss schedules declared now."""
+    """Whether the pool may already have forked. If so, its children would miss schedules declared now."""
     return WORKER in sys.modules and started_worker(running_frames()) is not None
 
 

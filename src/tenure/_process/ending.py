@@ -5,16 +5,16 @@ Jobs may need those pools, so the first step comes before the pools shut down. T
 members and connections close. The program counts as running while any non-daemon thread is alive.
 
 A pool thread may be idle, working for a scheduled job, or running the program's main loop, and we cannot tell which in
-advance. So we pause new jobs, let running ones finish, and then let Python shut down the pools. If that does not
-complete promptly, the program must still be running, and jobs resume.
+advance. So we pause new jobs, let running ones finish, and then let Python shut down the pools. If the pools do not
+shut down promptly, we conclude that the program is still running and resume the jobs.
 
 uvicorn bypasses all these hooks: after shutting down, it restores the default SIGTERM action and raises the signal
 again. To intercept this without patching uvicorn, we attach a weakref finaliser to the current SIGTERM handler. When
 uvicorn drops its handler, the finaliser installs ours, which cleans up and then lets the signal kill the process. This
 fails if the application wraps uvicorn's handler in a function that is never freed, so we warn about any wrapper.
 
-A uvicorn worker that stops for another reason, such as Ctrl-C, exits normally, but receives SIGTERM from its parent
-while doing so. Our handler cleans up in that case too, unless the user pressed Ctrl-C twice. Cleanup waits for other
+A uvicorn worker that stops for another reason, such as Ctrl-C, begins a normal exit and then receives SIGTERM from its
+parent. Our handler cleans up in that case too, unless the user pressed Ctrl-C twice. Cleanup waits for other
 threads, which may need a lock that the interrupted code holds, for example in `threading` or `logging`. To avoid a
 deadlock, the signal is postponed until the main thread is blocked.
 """
@@ -53,7 +53,7 @@ logger = get_logger("tenure.background")
 IS_FREE_THREADED = "t" in getattr(sys, "abiflags", "")
 IDLE_POOLS_S = 0.5  # the time allowed for Python to join idle pool threads
 POSTPONEMENT_S = 0.05
-MAX_POSTPONEMENTS = 20  # a main thread that never waits must still exit eventually
+MAX_POSTPONEMENTS = 20  # SIGTERM must take effect even if the main thread never blocks
 
 start_new_thread = unpatched("_thread", "start_new_thread")  # needs none of `threading`'s locks
 sleep = unpatched("time", "sleep")
@@ -94,7 +94,7 @@ class Ending:
     def postpone_sigterm(self, frame: FrameType) -> bool:
         """Postpone a SIGTERM by resending it later, and return whether it was postponed.
 
-        If the previous SIGTERM interrupted the same instruction, the main thread is waiting, so this returns False.
+        Returns False if the previous SIGTERM interrupted the same instruction, which means the main thread is blocked.
         """
         position = (frame, frame.f_lasti)
         if position in self._interrupted[-1:] or len(self._interrupted) >= MAX_POSTPONEMENTS:
@@ -102,7 +102,7 @@ class Ending:
         self._interrupted.append(position)
         try:
             start_new_thread(send_sigterm_later, (thread_id(),))
-        except RuntimeError:  # the interpreter starts no more threads
+        except RuntimeError:  # no new thread can be started
             return False
         return True
 
@@ -164,7 +164,7 @@ def finish() -> None:
 
 endings = PerProcess(Ending)
 watched_handlers = PerProcess(set[int])  # the ids of the live SIGTERM handlers being watched
-has_warned = PerProcess(list[bool])  # non-empty once the warning has been logged, or would be too late
+has_warned = PerProcess(list[bool])  # non-empty once we have warned about a wrapped handler, or it is too late to warn
 
 
 def prepare() -> Ending:

@@ -1,11 +1,11 @@
 """Delays `os.fork` during critical sections in which tenure's threads may hold an interpreter or application lock.
 
-A child would inherit such a lock but not the thread that holds it. It would then hang when it imports the same module
-or prints to the same stream. Critical sections may overlap with each other, but a fork waits for those in progress, and
-new ones wait for the fork.
+A child would inherit such a lock but not the thread that holds it, and would hang on importing the same module or
+printing to the same stream. Critical sections may overlap. A fork waits for the sections in progress, and new sections
+wait for the fork.
 
 Every wait has a timeout, since a section may hang or depend on the forking thread. The timeout also covers sections
-that never unregister, because a signal handler raised or a fork bypassed Python's hooks. Thread-safe.
+that never unregister because a signal handler raised or a fork bypassed Python's hooks. Thread-safe.
 """
 
 from __future__ import annotations

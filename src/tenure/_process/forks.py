@@ -5,8 +5,8 @@ thread pools without their threads. uWSGI and C extensions fork without running 
 detected with a memory page that the kernel zeroes in the child, or else by comparing process ids. The hooks only make
 detection happen sooner. This module is thread-safe, and needs no compiled code.
 
-uWSGI's master also forks without holding the GIL. If another thread holds it at that moment, the worker hangs. In the
-master, tenure must therefore leave no thread running after a call returns; see `is_uwsgi_master`.
+uWSGI's master also forks without holding the GIL. If another thread has the GIL at that moment, the worker hangs. In
+the master, tenure must therefore leave no thread running after a call returns; see `is_uwsgi_master`.
 """
 
 from __future__ import annotations
@@ -117,14 +117,14 @@ class Process:
     def let_go_in_children(self, owner: T, number: int, let_go: Callable[[T, bool], None]) -> None:
         """Have each forked child call `let_go(owner, is_intact)`, if `owner` still exists.
 
-        `is_intact` says whether the descriptor `number` still refers to the same file. It may not if the child has
-        closed its descriptors and opened others before noticing the fork, for example while daemonizing.
+        `is_intact` says whether the descriptor `number` still refers to the same file. A child may close descriptors
+        and reuse their numbers before it notices the fork, for example while daemonizing.
         """
         if hasattr(os, "fork"):
             self._owners[owner] = (number, file_identity(number), let_go)
 
     def _child(self) -> Process:
-        """Return the single `Process` for a forked child. Takes no lock, since one could be inherited while held."""
+        """Return the single `Process` for a forked child. Lock-free, since the child could inherit a held lock."""
         child = self._next.setdefault(None, candidate := Process())
         if child is candidate:
             for reference in self._owners.keyrefs():
@@ -200,7 +200,7 @@ def is_uwsgi_master() -> bool:
 
 
 def stays_uwsgi_master() -> bool:
-    """Whether this process is uWSGI's master, and never becomes a worker."""
+    """Whether this process is uWSGI's master and will never become a worker."""
     return is_uwsgi_master() and sys.modules["uwsgi"].masterpid() != 0
 
 

@@ -1,4 +1,4 @@
-"""Detects the server that tenure runs in, and whether this is its main process or a worker."""
+"""Detects which application server tenure runs in, and whether this process is the main one or a worker."""
 
 from __future__ import annotations
 
@@ -56,8 +56,8 @@ def may_keep_threads() -> bool:
 def block_uwsgi_signals() -> set[int]:
     """In a uWSGI worker, block the termination signals in this thread. Returns the newly blocked signals.
 
-    uWSGI's handlers shut Python down in whichever thread receives the signal, and if the process has stalled, that can
-    be any thread. A shutdown outside the main thread skips the exit hooks that release locks.
+    uWSGI's handlers shut Python down in whichever thread receives the signal. After the process stalls, any thread may
+    receive it. A shutdown outside the main thread skips the exit hooks that release locks.
     """
     if "uwsgi" not in sys.modules or not may_keep_threads():
         return set()
@@ -77,7 +77,7 @@ def unblock_signals(blocked: set[int]) -> None:
 
 
 def is_main_process() -> bool:
-    """Whether this is gunicorn's or uWSGI's main process. Jobs must not run there, as it reaps their subprocesses."""
+    """Whether this is gunicorn's or uWSGI's main process, which must not run jobs: it would reap their subprocesses."""
     if is_uwsgi_master():
         return True
     if ARBITER not in sys.modules or this_worker:
@@ -89,7 +89,7 @@ def is_main_process() -> bool:
 
 
 def starves_greenlets() -> bool:
-    """Whether this is gunicorn's main process under gevent, which never yields to other greenlets."""
+    """Whether this is gunicorn's main process under gevent. That process never yields to other greenlets."""
     monkey = gevent_monkey()
     return monkey is not None and monkey.is_module_patched("threading") and is_main_process()
 

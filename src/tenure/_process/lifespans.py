@@ -26,9 +26,9 @@ if TYPE_CHECKING:
 __all__ = ["lifespans"]
 
 STARTING_S = 60.0  # stop waiting for startup after this long, since a lifespan may itself wait for a job
-EXITING_S = 2.0  # if the program is not exiting this long after its server stopped, assume that it will keep running
+EXITING_S = 2.0  # a program that outlives its server by this long without starting to exit is assumed to keep running
 SEARCH_S = 0.25  # how often to search for servers, once one has been found or is expected
-# Scanning tens of thousands of tasks is slow, so after each scan, pause for this many times the CPU time that it took.
+# Scanning tens of thousands of tasks is slow, so pause after each scan for its CPU time multiplied by this factor.
 REST_FACTOR = 50
 SERVER = "uvicorn.server"
 LIFESPAN = "uvicorn.lifespan"  # imported only when a server starts
@@ -37,7 +37,7 @@ LOOP_RUNNERS = ("asyncio.runners", "asyncio.base_events", "nest_asyncio")
 
 
 def is_shutting_down(server: Any) -> bool:
-    """Whether `server` is stopping. Reaching its request limit closes its listeners without setting `should_exit`."""
+    """Whether `server` is stopping. At its request limit, a server stops listening without setting `should_exit`."""
     if server.should_exit or getattr(server.server_state, "lame_duck", False):
         return True
     return not all(listener.is_serving() for listener in getattr(server, "servers", ()))

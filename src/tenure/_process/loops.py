@@ -32,7 +32,7 @@ def keep_open_in_children(loop: AbstractEventLoop) -> None:
 
 
 def before_fork() -> None:
-    """Take strong references to the loops. In the child it would be too late: other threads' data is already freed."""
+    """Take strong references to the loops now, because the child frees other threads' data before its hooks run."""
     held_loops[get_ident()] = [loop for reference in used_loops.valuerefs() if (loop := reference()) is not None]
 
 

@@ -46,7 +46,7 @@ class Viewer(NamedTuple):
         group: the member's group number.
         has_tls: whether clients need TLS.
         replaced: the member's record of Raft clusters that have been superseded by newer ones.
-        refusal: the error to send clients if the member's own cluster is or may be replaced, otherwise empty.
+        refusal: the error to send clients if the member's own cluster may have been replaced. Otherwise empty.
     """
 
     address: Address

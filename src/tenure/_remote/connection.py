@@ -33,7 +33,7 @@ FRESH_S = 0.02  # skip the liveness check if a connection was used this recently
 class Connection:
     """A blocking connection that sends one command at a time. The constructor connects and authenticates.
 
-    Only one thread may use it at a time. If `member` is given, a call also fails once that member is found
+    Only one thread may use it at a time. If `member` is given, a call fails early when that member is marked as
     unresponsive.
     """
 
@@ -107,7 +107,7 @@ class Connection:
 
     def ask(self, arguments: Sequence[bytes], timeout_s: float | None, quiet_s: float = QUIET_S) -> Any:
         """Send a command and return its reply. After an OSError, the outcome is unknown and the connection unusable."""
-        if not self._process.here[0]:  # a signal handler has forked during the call
+        if not self._process.here[0]:  # a signal handler forked during the call
             raise ConnectionError("the connection belongs to the parent process")
         request = encode_command(arguments)
         self._heard_at = now = now_s()
@@ -119,7 +119,7 @@ class Connection:
             while sent < size:
                 sent += self._retry_until_deadline(self._socket.send, request[sent : sent + WRITE_BYTES])
         except (ConnectionError, ssl.SSLEOFError) as error:
-            # A member disconnects as soon as it sees that a request is too large, but its error can still be read.
+            # A member disconnects as soon as it sees an oversized request, but we can still read the error reply.
             if is_from_signal_handler(error):
                 raise
         while data := self._retry_until_deadline(self._socket.recv, READ_BYTES):

@@ -1,8 +1,8 @@
 """`GroupView`: decides which members of a group to send clients to, based on their observed state. No I/O, no clock.
 
 After a recovery or a restore, two clusters may both claim to be the same group. Clients are only sent to one of them.
-A cluster known to have been replaced is avoided. Otherwise, the current cluster stays in use as long as any of its
-members responds.
+A cluster that is known to have been replaced is never chosen. Apart from that, the choice does not change as long as
+any member of the chosen cluster responds.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class GroupView:
     """Tracks one group's members. The methods are not thread-safe, but any thread may read the attributes.
 
     Attributes:
-        sightings: the latest sighting of each member.
+        sightings: the latest observation of each member.
         choice: the result of the latest `choose`.
     """
 
@@ -61,7 +61,7 @@ class GroupView:
         self._in_use: int | None = None  # the identity of the cluster that was last seen with a leader
         self._led_at = -math.inf
         self._is_led = False
-        self._astray: set[int] = set()  # the members that have reported no leader while the group had one
+        self._astray: set[int] = set()  # members that reported "no leader" although the group had one
 
     def note(self, id: int, sighting: Sighting) -> None:
         """Record a member's latest sighting. Call `choose` afterwards to act on it."""

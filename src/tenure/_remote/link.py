@@ -1,7 +1,7 @@
 """`Link`: a pipelined connection from one event loop to a member (a server of the Raft group).
 
-Except for `retire`, a link must only be used from its loop's thread. It is driven by plain callbacks rather than a task
-or transport. Only the loop holds a strong reference to it, so closing the loop frees the link. A single timer enforces
+Except for `retire`, a link must only be used from its loop's thread. A link is driven by plain callbacks, not a task or
+transport. Only the loop holds a strong reference to the link, so closing the loop frees it. A single timer enforces
 the deadlines of all commands.
 
 A *tagged* command carries a number, and its result arrives later as a push message with that number, so the command can
@@ -70,8 +70,8 @@ class Link:
     """A pipelined connection, which connects when the first command is sent.
 
     A command's future can fail in three ways: `NotSentError` if the command was never sent, `ReplyError` if the member
-    returned an error, or `OSError` if the outcome is unknown. Cancelling the future discards the command if it has not
-    been sent, or withdraws it if it is blocked on the server.
+    returned an error, or `OSError` if the outcome is unknown. Cancelling the future discards an unsent command, and
+    withdraws one that is blocked on the server.
     """
 
     def __init__(self, member: Member, targets: list[Target], mode: Mode, *, doubts: bool = True) -> None:
@@ -117,7 +117,7 @@ class Link:
         """Send a command, and return a future for its reply.
 
         After `quiet_s` seconds of silence, the member is probed on a new connection. If the reply to a tagged command
-        arrives after the caller has given up, `undo(reply)` is called. It can return a compensating command to send.
+        arrives after the caller has given up, the link calls `undo(reply)` and sends the resulting command, if any.
         """
         future, now, tag = self.loop.create_future(), now_s(), 0
         if self._mode.is_tagged:
@@ -346,7 +346,7 @@ class Link:
     def _wake_at(self, due: float, now: float) -> None:
         """Schedule `_tick` for the time `due`.
 
-        Earlier timers are not cancelled, since keeping a reference to one would make the link outlive its loop.
+        Earlier timers are not cancelled: that needs a reference to them, which would make the link outlive its loop.
         """
         self.loop.call_later(max(due - now, 0.0), self._tick, due)
         self._due = due

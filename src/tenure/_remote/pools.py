@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Connections", "Links"]
 
-Slot: TypeAlias = "tuple[int, Member, Mode, int]"  # loop id, member, mode, and index among such links
+Slot: TypeAlias = "tuple[int, Member, Mode, int]"  # (loop id, member, mode, link number)
 
 
 class Connections:

@@ -94,7 +94,7 @@ class Replies:
         return replies
 
     def _add(self, value: Any) -> list[Any] | None:
-        """Add an element to the innermost incomplete array. Returns the outermost array if that is now complete."""
+        """Add an element to the innermost incomplete array. If that completes the outermost array, return it."""
         while True:
             elements, size = self._open[-1]
             elements.append(value)

@@ -81,7 +81,7 @@ class Observer:
 
     def __init__(self, address: Address, share: Share, contact: Contact, report: Callable[[Sighting], None]) -> None:
         self._address, self._share, self._contact, self._report = address, share, contact, report
-        # Both survive a lost connection: a wrong address is still wrong when it stops responding.
+        # These two fields are kept after a disconnect, since a wrong address stays wrong even if it stops responding.
         self._is_foreign = False
         self._identity: int | None = None
 
@@ -93,7 +93,7 @@ class Observer:
             except ReplyError as error:
                 reason = wrong_group(str(error))
                 self._is_foreign |= reason is not None
-                # Being temporarily unable to check the password is not a rejection.
+                # A member that temporarily cannot check the password has not rejected it.
                 seen = Seen.SILENT if str(error).startswith(ELSEWHERE) else Seen.REFUSING
                 self._fail(seen, reason or f"it replied {error}")
             except (ssl.SSLError, CredentialsError) as error:

@@ -1,6 +1,6 @@
 """Name resolution and socket options, for both blocking and asyncio connections.
 
-The system's resolver has no time limit, so it runs on a thread that the caller can stop waiting for.
+The system resolver has no timeout, so lookups run in a separate thread that the caller can abandon.
 """
 
 from __future__ import annotations
@@ -104,7 +104,7 @@ async def forget_later(pending: dict[tuple[str, int], asyncio.Task[Any]], addres
 
 def checked(found: list[Target] | OSError) -> list[Target]:
     if isinstance(found, OSError):
-        raise OSError(*found.args)  # a copy, since callers share it
+        raise OSError(*found.args)  # raise a copy, since callers share the original
     return found
 
 

@@ -4,6 +4,6 @@
                                                `-------- Channel -------> `local_front.pyx` (writes, fences)
 
 The process that runs the member is the *holder*. It is either an application process or a dedicated helper process,
-the *keeper*. All application processes attach to the member in the same way, including the holder itself.
+the *keeper*. Every application process attaches to the member in the same way, even one that is itself the holder.
 `succession.py` decides when another process takes over.
 """

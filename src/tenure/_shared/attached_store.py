@@ -1,8 +1,8 @@
 """The base class for shared stores, which caches their `aio` and `json` objects.
 
-Creating either object costs more than a read, but caching it creates a reference cycle. An unshared store avoids the
-cycle so that it closes as soon as the last reference is dropped. A shared store stays attached even without references,
-so the cycle is harmless.
+Creating either object costs more than a read, but caching it creates a reference cycle. An unshared store must close
+as soon as its last reference is dropped, so it cannot cache them. A shared store stays attached even without
+references, so the cycle is harmless.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ __all__ = ["AttachedStore"]
 
 
 class AttachedStore(Store):
-    """A store that caches its `aio` and `json` objects. They remain valid after a fork or a change of holder."""
+    """A store that caches its `aio` and `json` objects, which stay valid after a fork or a takeover."""
 
     def _own(self, backend: Backend) -> None:
         super()._own(backend)

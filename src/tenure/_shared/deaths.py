@@ -1,9 +1,9 @@
-"""Release on death (rule 20): the holder releases the locks of an attached process that has died.
+"""Lets the holder (the process that runs the member) release the locks of an attached process that dies.
 
-In advance, the process sends the holder its own pidfd and a release request for each lock that should be freed. Only
-the pidfd proves that the process has died: a live process can close its connection or be suspended (H54). Each request
-includes the acquisition's random id, so a late request cannot release another owner's lock (H55). If a request is lost,
-the lock expires when its TTL runs out.
+Each process sends the holder a pidfd for itself and, in advance, a release request for each lock to free. Only the
+pidfd proves that the process has died: a live process can close its connection or be suspended. Each request includes
+the acquisition's random id, so a late request cannot release another owner's lock. If a request is lost, the lock
+expires with its TTL. See rule 20 and hazards H54, H55 and H58 in docs/internals/design/0013-takeover.md.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def pidfd_of(pid: int) -> Descriptor | None:
 
 
 def open_pidfd(pid: int) -> int:
-    """Call pidfd_open, through ctypes if Python was built with old kernel headers, as conda's is."""
+    """Call pidfd_open. Uses ctypes if Python was built with old kernel headers, as in conda."""
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     import ctypes
@@ -57,7 +57,7 @@ def pidfd_of_parent() -> Descriptor | None:
 
 
 def has_ended(pidfd: Descriptor, wait_s: float | None = 0) -> bool:
-    """Wait up to `wait_s` (indefinitely if None) for a process to exit completely. Returns whether it has."""
+    """Return whether a process exits completely within `wait_s` seconds. None means no limit."""
     events = select.poll()
     events.register(pidfd.fileno(), select.POLLIN)
     return any(event & select.POLLIN for _, event in events.poll(None if wait_s is None else wait_s * 1000))
@@ -88,7 +88,7 @@ class DeathWatch:
     def follow(self, release: Callable[[bytes], None], is_closing: Callable[[], bool]) -> None:
         """After a disconnect, submit the release requests once the process dies, unless the holder closes first.
 
-        Blocks for up to `EXIT_S` before handing off to a thread, since a keeper may exit once this connection is gone.
+        The first `EXIT_S` of the wait block the caller, so that a keeper cannot exit yet. A thread then takes over.
         """
         if (pidfd := self._pidfd) is None or not self._requests or is_closing():
             return

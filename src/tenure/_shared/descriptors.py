@@ -1,7 +1,8 @@
-"""Descriptors that a forked child closes as soon as it notices the fork (rule A3).
+"""Descriptors that a forked child closes as soon as it notices the fork.
 
 Processes detect each other's exit when sockets close and locks are released, which would not happen while a child held
-an inherited copy. Each descriptor is therefore opened and registered under a lock that also blocks `os.fork`.
+an inherited copy. Each descriptor is therefore opened and registered under a lock that also blocks `os.fork`. See A3 in
+docs/internals/design/0012-attached-processes.md.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ class Descriptor:
 
 
 def private(make: Callable[[], C]) -> C:
-    """Open a resource with `make`, which must not block, and have forked children close it."""
+    """Open a resource that forked children will close. `make` opens it, and must not block."""
     resource: C = under_lock(opening.get(), closed_in_children, lambda: [make()])[0]
     return resource
 

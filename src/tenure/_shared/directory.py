@@ -1,12 +1,12 @@
-"""The directory through which a machine's processes find or elect the holder of a member.
+"""The directory through which local processes find or elect the *holder*, the process that runs their member.
 
-The holder takes the *holder lock*, an `flock` on the directory itself, before opening the member, and keeps it until
-the member is closed. Only that process modifies `member.sock`. The data has a separate lock, which also excludes
-processes that open it without `shared=True`.
+The holder owns the *holder lock*, an `flock` on the directory itself, from before it opens the member until the member
+is closed. Only the holder modifies `member.sock`. The data has a separate lock, which also excludes processes that do
+not use `shared=True`.
 
 Each attached process holds a one-byte read lock on the directory. If there is no holder, these locks tell a new process
-that another is about to take over. The byte's offset is the *generation*, a random id, of the holder that the process
-last attached to. A new holder can therefore check whether all processes have reattached.
+that another is about to take over. Each holder has a random id, its *generation*, and a process that attaches locks the
+byte at that offset. A new holder can therefore check whether all processes have reattached.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tenure.errors import StorageError
 __all__ = ["NO_GENERATION", "SharedDirectory", "have_all_returned", "new_generation"]
 
 SOCKET = "member.sock"
-NO_GENERATION = 1  # used before the first handshake, and when the holder runs the older version 3757888
+NO_GENERATION = 1  # used before the first handshake, and when the holder runs the older release `3757888`
 FILE_LOCK = struct.Struct("hhqqi4x")  # `struct flock`: type, whence, start, length, pid
 
 
@@ -92,7 +92,7 @@ class SharedDirectory:
         connection.setblocking(False)
         try:
             if to_greeter:
-                connection.bind("")  # autobind, since the greeter only serves clients that have an address
+                connection.bind("")  # autobind, since `greeter.pyx` only serves clients that have an address
             connection.connect(str(self._socket))
         except OSError as error:
             connection.close()

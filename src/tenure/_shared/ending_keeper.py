@@ -1,4 +1,4 @@
-"""Waits for an exiting keeper, so that its directory can be opened without `shared=True`."""
+"""Waits for a keeper (see `keeper.py`) to finish exiting, so its directory can be opened without `shared=True`."""
 
 from __future__ import annotations
 

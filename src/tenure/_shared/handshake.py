@@ -62,7 +62,7 @@ def shake_hands(
 def ask_greeter(
     connection: socket.socket, directory: SharedDirectory, deadline: float
 ) -> tuple[Any, list[Descriptor]] | None:
-    """Return the greeter's handshake reply, or None if the holder replies first. Version 3757888 has no greeter."""
+    """Return the greeter's reply, or None if the holder replies first. The older release `3757888` has no greeter."""
     if (second := directory.connect(to_greeter=True)) is not None:
         with second, contextlib.suppress(ConnectionError):
             while not (ready := readable([connection, second], BUSY_MS)) and monotonic_s() < deadline:

@@ -4,7 +4,7 @@ Each connection is served by its own thread and carries one request. After an `a
 open for as long as both processes use the store, so that each notices when the other exits. Writes and read fences
 bypass this module; see `channels.py`.
 
-A running member is never reconfigured. `Holder.hand_over` closes it, and an ordinary takeover reopens it.
+A running member is never reconfigured. Instead, `Holder.hand_over` closes it and the next holder reopens it.
 """
 
 from __future__ import annotations
@@ -216,7 +216,7 @@ class Holder:
         if (exporter := self.tenant.exporter) is not None:
             try:
                 memory = private_descriptors(exporter.admit)
-            except Closed:  # the process still attaches, so that its calls learn why the member has failed
+            except Closed:  # let the process attach anyway, so that its calls report why the member failed
                 pass
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE):
@@ -277,7 +277,7 @@ class Holder:
         return f"the attached processes have different arguments ({names})"
 
     def _next_plan(self) -> Plan | None:
-        """Return a plan to change the member's arguments, or None.
+        """Return a plan to change the member's arguments, if a change is due.
 
         No plan is made until all processes have reattached, because any of them may still need the old arguments.
         """
@@ -294,7 +294,7 @@ class Holder:
         The stores stay open and attach to the next holder, as after any takeover. One process logs `reason`.
 
         Raises:
-            RuntimeError: no thread could be started, and nothing has changed.
+            RuntimeError: no thread could be started. The call had no effect.
         """
         with self._changed:
             if not self.closing:
@@ -329,7 +329,7 @@ class Holder:
                 self._hang_up()
 
     def _send_farewell(self) -> None:
-        """Send each process the takeover plan. If it is lost, the next holder starts with the old arguments."""
+        """Send each process the takeover plan. If the message is lost, the next holder uses the old arguments."""
         with self._changed:
             plan, first = self._next_plan(), starters(self._candidates(), self._builds)
             for connection, guest in self._guests.items():

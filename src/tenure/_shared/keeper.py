@@ -1,7 +1,8 @@
 """The keeper: a process dedicated to holding a member, so that a worker's exit does not pause other processes.
 
 The keeper normally exits when the last process detaches. Under an application server such as gunicorn, it first waits
-a while for new workers, provided that the server is still running (rule 19). See `keeper_start.py` for how it starts.
+a while for new workers, provided that the server is still running. See `keeper_start.py` for startup, and rule 19 and
+hazard H52 in docs/internals/design/0013-takeover.md.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ __all__ = ["SIGNALS", "main"]
 SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2}
 MAX_RECORDS = 1000  # maximum number of log records waiting to be forwarded to an attached process
 MAX_RECORD_CHARACTERS = 6000  # so that a record is sent in a single write
-LAST_REQUESTS_S = 5.0  # the grace period after SIGTERM; a process that stays longer probably did not get the signal
+LAST_REQUESTS_S = 5.0  # grace period after SIGTERM; a process still attached by then probably did not get the signal
 NEXT_WORKER_S = 30.0  # how long to wait for a new worker after the last process has left
 
 
@@ -96,7 +97,7 @@ class Keeper(Holder):
         self._idle_until = math.inf
         if connection is self._starter:
             self._awaits_starter = False
-            # Treat the starter's build as current. Handing over to that process would only start the same keeper again.
+            # Accept the build of the process that started us. A hand-over to it would only start an identical keeper.
             if guest.build is not None:
                 self._builds.add(guest.build)
 
@@ -137,7 +138,7 @@ class Keeper(Holder):
 
     def _candidates(self) -> list[Guest]:
         candidates = super()._candidates()
-        # After SIGTERM, prefer processes in another service. A new keeper in this one would delay its shutdown again.
+        # After SIGTERM, prefer processes outside our service (cgroup), whose shutdown a new keeper would delay again.
         if self._terminated_at is not None:
             candidates = [guest for guest in candidates if self._is_of_another_service(guest)] or candidates
         return [guest for guest in candidates if has_files(guest.build)] or candidates
@@ -230,5 +231,5 @@ def main() -> NoReturn:
         fill_standard_streams()
         records = collect_records()
         Keeper(starter, SharedDirectory(sys.argv[1])).run(records)
-    finally:  # after an error the starter opens the member itself, and reports what is wrong
+    finally:  # after an error, the process that started us opens the member itself and reports the problem
         os._exit(0)

@@ -1,7 +1,7 @@
 """Starts the keeper process. The caller must own the directory's holder lock.
 
-The keeper's standard input is a socket. The caller sends it the holder lock and the member's arguments, and then
-attaches over the same socket. This keeps passwords off the command line, and gives the keeper a client from the start.
+The keeper's standard input is a socket. The caller sends the holder lock and the member's arguments over that socket,
+then uses it to attach. This keeps passwords off the command line and gives the keeper a client from the start.
 The keeper inherits the caller's environment and working directory, so relative paths still work.
 """
 
@@ -51,7 +51,7 @@ def start_keeper(directory: SharedDirectory, holder_lock: Descriptor, plan: Plan
     try:
         process = between_forks(spawn, python, directory.path, private_end)
         if not is_uwsgi_master():  # uWSGI's master reaps its children itself
-            with contextlib.suppress(RuntimeError):  # this interpreter is exiting, so another process reaps it
+            with contextlib.suppress(RuntimeError):  # we are exiting, so another process will reap the keeper
                 threading.Thread(target=reap, args=(process, directory.path), name="tenure-keeper", daemon=True).start()
         server = pidfd_of_parent() if outlives else None
         send(
@@ -67,7 +67,7 @@ def start_keeper(directory: SharedDirectory, holder_lock: Descriptor, plan: Plan
 
 
 def reap(process: subprocess.Popen[bytes], path: Path) -> None:
-    """Wait for the keeper to exit, and log a warning if a signal killed it. Only its parent can find that out."""
+    """Wait for the keeper to exit, and warn if it was killed by a signal. Only the parent can see the exit status."""
     if (status := process.wait()) < 0:
         name = next((sig.name for sig in signal.Signals if sig == -status), f"signal {-status}")
         logger.warning("the keeper of %s, process %d, was killed by %s", path, process.pid, name)
@@ -105,7 +105,7 @@ def interpreter() -> str:
 
 
 def search_path() -> str:
-    """Build the keeper's PYTHONPATH from `sys.path`, so that it imports the same tenure.
+    """Build a PYTHONPATH from `sys.path`, so that the keeper imports the same copy of tenure.
 
     The standard library goes before any directory that would shadow one of its modules, for example with a `queue.py`.
     Application servers tolerate such files, because they import the real modules before adding the project to the path.

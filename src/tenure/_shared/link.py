@@ -1,10 +1,10 @@
-"""`Link`: keeps a process attached to the member of a directory, whichever process holds it.
+"""`Link`: keeps a process attached to a shared member, even when the *holder* (the process that runs it) changes.
 
 A thread attaches to the holder, waits for it to exit, and attaches to the next one. If there is no holder, the thread
-takes the holder lock. When the store is first opened, this process then runs the member itself, unless `keeper_first`
-is set (rule 18). If a previous holder has exited, the thread starts a keeper process instead. It does so even if no
-call is waiting, because the rest of the group depends on the member. All stores that a process opens on the same
-directory share one link, which reports their arguments to the holder.
+takes the holder lock. On the first open, this process then runs the member itself, unless `keeper_first` is set (rule
+18 of docs/internals/design/0013-takeover.md). After a holder exits, the thread instead starts a *keeper*, a dedicated
+holder process. It does so even if no call is waiting, because the rest of the group depends on the member. All stores
+that a process opens on the same directory share one link, which reports their arguments to the holder.
 
 The uWSGI master must not run threads, so it starts a keeper immediately, and callers drive the link themselves. Under
 gevent, gunicorn's main process also starts a keeper immediately, because its threads are really greenlets, which stop
@@ -68,7 +68,7 @@ class Link:
     Attributes:
         attachment: the current attachment, or None during a takeover.
         handshake: the latest holder's handshake reply; initially empty. The next holder reuses the arguments in it.
-        last_error: why the last attempt to attach or to open the member has failed.
+        last_error: why the last attempt to attach or to open the member failed.
         delay: why the handshake has not completed yet; empty if there is no holder.
         diagnosis: the holder's cached explanation of a timeout, as (expiry, text).
         opening: whether this process is opening the member now.
@@ -123,7 +123,7 @@ class Link:
         if not self.has_no_thread or not self.here[0]:
             return
         with self._tending:
-            if self._thread.ident is not None or self.closed:  # another caller has started or closed it
+            if self._thread.ident is not None or self.closed:  # another caller started or closed the link
                 return
             if not is_uwsgi_master():
                 self._mark(self.attachment)
@@ -170,7 +170,7 @@ class Link:
         return distinct
 
     def _report(self) -> None:
-        """Send changed arguments to the holder, unless it runs version 3757888, which disconnects on any message."""
+        """Send changed arguments to the holder. Skip the older release `3757888`, which disconnects on any message."""
         with self._reporting:
             attachment, requests = self.attachment, self._distinct_requests()
             if attachment is not None and "generation" in attachment.handshake and requests != self._reported:
@@ -264,7 +264,7 @@ class Link:
             return Plan.from_plain(planned)
         if not self.handshake:
             return Plan(self._arguments)
-        # A keeper on the older version 3757888 includes the plan in its arguments, so strip it.
+        # A keeper of the older release `3757888` leaves the plan among its arguments, so strip the plan.
         running = Plan.from_plain(self.handshake["arguments"]).arguments
         # Fall back on this process's arguments, since the old ones may refer to files from a deleted deployment.
         own = merged(running, list(self._requests))
@@ -309,7 +309,7 @@ class Link:
             attachment = Attachment(
                 connection, *shake_hands(connection, self.directory, vars(guest), limit_s), asked_ns
             )
-            # A keeper on the older version 3757888 never hands over. It exits only when no process counts as attached.
+            # A keeper of the older release `3757888` never hands over. It exits only once all processes have detached.
             if pid and "generation" not in attachment.handshake and is_keeper(pid):
                 attachment.release_keeper()
                 self._connection = attachment.connection

@@ -56,7 +56,7 @@ class Unpickler(pickle.Unpickler):
 
 
 def enum_member(kind: object, name: str) -> object:
-    """Stand in for `getattr`, allowing only enum lookups. Early Python 3.11 releases pickle enum members that way."""
+    """A `getattr` that only looks up enum members, which early Python 3.11 releases pickle as `getattr` calls."""
     if not isinstance(kind, enum.EnumType) or name not in kind.__members__:
         raise errors.InvalidArgument("builtins.getattr cannot be passed between processes: use a built-in type")
     return kind.__members__[name]
@@ -88,7 +88,7 @@ def check_plain(name: str, value: object) -> None:
 
 
 def send(connection: socket.socket, message: object, numbers: Sequence[int] = (), *, flags: int = 0) -> None:
-    """Send a message with optional descriptors. Thread-safe below 32 KiB, where it takes a single write."""
+    """Send a message with optional descriptors. Thread-safe for messages under 32 KiB, which need only one write."""
     data = framed(message)
     if (sent := send_descriptors(connection, data, numbers, flags)) < len(data):
         connection.sendall(data[sent:], socket.MSG_NOSIGNAL)

@@ -26,7 +26,7 @@ class ReleaseSender:
     The socket buffers only a few hundred messages. The background thread sends the rest later.
 
     Attributes:
-        lacks_pidfd: whether this process failed to open its own pidfd, without which the holder cannot see it die.
+        lacks_pidfd: whether this process failed to open its own pidfd. If so, the holder cannot detect its death.
     """
 
     def __init__(self, connection: socket.socket) -> None:

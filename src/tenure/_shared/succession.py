@@ -1,8 +1,8 @@
-"""Chooses the arguments for a member's next holder, and the processes that may start it. Stateless and non-blocking.
+"""Chooses the next holder's arguments, and which processes may start that holder. Stateless and non-blocking.
 
 Each attached process reports its build and its open stores' arguments to the holder. From these, the holder decides
-whether to hand the member over, and what to tell the processes when it closes. Everything is sent as plain data, since
-the processes may run different releases.
+whether to hand the member over, and what to tell the processes at shutdown. Everything is sent as plain data, since the
+processes may run different releases.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ PLAN = "plan"  # sent as an extra argument, which keepers of earlier releases ig
 
 
 def this_build() -> Build:
-    """Identify the tenure installation that a keeper started by this process would run."""
+    """Identify this process's tenure installation. A keeper started from here would run the same one."""
     return __version__, THIS_FILE, os.geteuid()
 
 
@@ -42,7 +42,7 @@ def this_service() -> str:
 
 @dataclasses.dataclass
 class Guest:
-    """The holder's record of an attached process. The older version 3757888 sends only `takes_records`.
+    """The holder's record of an attached process. The older release `3757888` sends only `takes_records`.
 
     Attributes:
         takes_records: whether the process has a thread that receives the keeper's logs and detects the holder's exit.
@@ -121,8 +121,8 @@ def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
 def starters(candidates: Sequence[Guest], builds: set[Build]) -> list[Guest]:
     """Choose the processes that may start the next keeper.
 
-    If any candidate's build is unknown or in `builds`, all of them may. Otherwise, only those with the same build as
-    the process that opened a store most recently are chosen.
+    If any candidate's build is unknown or in `builds`, all candidates qualify. Otherwise, find the candidate that
+    opened a store most recently, and choose all that share its build.
     """
     if not candidates or any(guest.build is None or guest.build in builds for guest in candidates):
         return list(candidates)

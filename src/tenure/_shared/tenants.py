@@ -60,7 +60,7 @@ class Tenant(Protocol):
     """The store that a holder runs. It serves requests from attached processes until it is closed. Thread-safe.
 
     Attributes:
-        exporter: shares the store's memory, or None if that is not possible.
+        exporter: shares the store's memory with other processes. None if the memory cannot be shared.
         not_exported: the reason to report if the memory is not shared.
     """
 
@@ -97,7 +97,7 @@ class Tenant(Protocol):
 
 
 def exporter_of(machine: KeyValueMachine) -> tuple[Exporter | None, str]:
-    """Return an exporter for the store's memory (None on failure), and the reason to report if it is not shared."""
+    """Return (exporter, reason to report if the store's memory is not shared). The exporter is None on failure."""
     try:
         return Exporter(machine), "the member is not running"
     except OSError as error:

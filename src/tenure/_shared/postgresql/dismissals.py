@@ -23,7 +23,7 @@ __all__ = ["Dismissals"]
 
 
 def process_of(lock: LockRequest) -> bytes:
-    """Return the part of the request's note that identifies its process, by stripping the trailing number."""
+    """Return the bytes that identify the requesting process: the request's tail without its trailing number."""
     return lock.tail.rstrip(b"\x80\0")
 
 
@@ -42,7 +42,7 @@ class Dismissals:
             self._waiting[call] = lock
 
     def end(self, call: Call) -> bool:
-        """Record a request's outcome. Returns whether the request was cancelled by a dismissal."""
+        """Record a request's outcome. Returns whether this class cancelled the request."""
         if (lock := call.lock) is None:
             return False
         holder, taken = lock.head[2:], self._waiting.pop(call, None)

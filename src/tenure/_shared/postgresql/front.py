@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 __all__ = ["LEASING", "Front"]
 
 LEASING = b"\0"  # the first byte of a fence that requests read leases; the `Call.leases` bit mask follows
-# The first byte of a Redis command without a sequence number. It must be a read, since writes always have one.
+# The first byte of a Redis command that has no sequence number. Such commands are reads, as writes are always numbered.
 UNNUMBERED = b"\1"
 READ_BYTES = 1 << 16
 CROWDED = b"the process that holds it has too many open files: raise its limit (ulimit -n)"

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["SECRETS", "CopyArguments", "RendezvousDirectory"]
 
-# These parameters are renamed because messages hide the value of any argument whose name ends in _password.
+# Renamed to end in `_password`, because the values of such arguments are hidden in messages.
 SECRETS = {"password": "postgresql_password", "sslpassword": "key_password"}
 FILES = ("passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert")
 FILE_VARIABLES = {"PGSERVICEFILE", "PGSYSCONFDIR", *(f"PG{name.upper()}" for name in FILES)}
@@ -77,7 +77,7 @@ class CopyArguments(NamedTuple):
             if name.startswith("PG") and name != "PGPASSWORD"
         )
         text = ascii((sorted(given["postgresql"].items()), variables, given["name"], given["read_mostly"]))
-        # The older version 01a181e4 ignores these two arguments. Hashing them keeps us from attaching to its holder.
+        # The older release `01a181e4` ignores these two arguments. Hash them to avoid a holder running that release.
         text += "".join(ascii(given[name]) for name in ("postgresql_password_file", "create") if name in given)
         return hashlib.sha256(text.encode()).hexdigest()[:32]
 

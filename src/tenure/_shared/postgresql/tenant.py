@@ -87,7 +87,7 @@ class CopyTenant:
         return tuple(report.overview_of(self._instance)) if name == "overview" else NotImplemented
 
     def note_arguments(self, arguments: Sequence[Mapping[str, Any]]) -> None:
-        """See `Tenant`. Collects every process's password, since older ones may stop working after a rotation."""
+        """See `Tenant`. Collects every process's password, since a rotation may invalidate older passwords."""
         passwords = (given.get(SECRETS["password"]) for given in arguments)
         self._instance.terms.address.other_passwords = list(filter(None, passwords))
 
