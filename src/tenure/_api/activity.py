@@ -31,9 +31,9 @@ class Activity:
         lock_attempts: completed attempts to acquire a lock or role from the group.
         lock_wait_us: the total duration of those attempts.
         lock_timeouts: attempts that timed out because another client held the lock.
-        locks_lost: locks and roles that were lost while the code that they protect was running.
-        posted_limits: the rate limits already reported to the group as rejecting requests, and the time at which that
-            set is reset.
+        locks_lost: locks and roles that were lost while the protected code was running.
+        posted_limits: the set of rate limits whose refusals were already reported to the group, paired with the time
+            at which to reset the set.
     """
 
     def __init__(self) -> None:

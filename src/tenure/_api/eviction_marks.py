@@ -38,7 +38,7 @@ def is_accepted(backend: Backend, request: bytes, timeout_s: float | None) -> bo
 
 
 def mark(backend: Backend, database: int, evictable: bool | None, timeout_s: float | None) -> None:
-    """Record whether `database` is evictable. None makes it evictable unless it is already marked otherwise.
+    """Record whether `database` is evictable. With `evictable=None`, it is evictable unless already marked otherwise.
 
     Each process sends a given mark only once. A rejected mark is retried on the first call after `ASK_AGAIN_S` seconds.
     """
@@ -74,14 +74,14 @@ def note_answer(backend: Backend, database: int, evictable: bool | None, *, acce
 
 
 def mark_for_older_leader(backend: Backend, database: int, timeout_s: float | None) -> bool:
-    """Mark `database` as evictable if the leader runs release 01a181e4. Returns whether it was marked.
+    """Mark `database` as evictable if the leader runs the older release `01a181e4`. Returns whether a mark was set.
 
     Call this after a write has raised `StoreFull`. It has no effect if the leader runs any other release.
     """
     try:
         commands.outcome(spans.send(backend, commands.mark_evictable(database, b"?"), timeout_s))
     except InvalidArgument as error:
-        # The "?" is a probe: release 01a181e4 complains about the argument count, newer ones about the value.
+        # The "?" detects the release: the older one rejects the argument count, while newer ones reject the value.
         if "wrong number of arguments" in str(error):
             return is_accepted(backend, commands.mark_evictable(database), timeout_s)
     return False

@@ -36,7 +36,7 @@ MAX_NOTE = 1000
 class LockOwner:
     """The process that holds a lock.
 
-    `host`, `pid` and `since` are None if the holder or the leader is on an old version of tenure (3757888 or earlier).
+    `host`, `pid` and `since` are None if the holder or the leader runs an old release (commit `3757888` or earlier).
 
     Attributes:
         token: the holder's fencing token.
@@ -52,7 +52,7 @@ class LockOwner:
 
 
 class Held(NamedTuple):
-    """One held lock, as `TENURE.HOLDERS` lists it. `remark` is the holder's note after its first line."""
+    """A held lock, as listed by `TENURE.HOLDERS`. `remark` is the holder's note without the first line."""
 
     name: bytes
     token: int

@@ -90,7 +90,7 @@ class Monitor(Generic[B]):
     def read_counts(self) -> tuple[int, int] | None:
         """Return how many reads in this process found a valid read lease, and how many did not.
 
-        Returns None if the backend does not count them, or if its member's metrics already include them.
+        Returns None if the backend does not count reads, or if the member's own metrics already report the counts.
         """
         return None
 

@@ -1,8 +1,8 @@
-"""Flags a request as a retry when it is resent while the outcome of the original is unknown.
+"""Flags a resent request as a retry when the outcome of the original is unknown.
 
-The original may still arrive, so the leader stores its answer to a flagged request even if the request changed nothing,
-and returns that answer for any duplicate. The flag is encoded by padding one of the request's varints. See
-`_store/deduplication.pxd` and `_store/locks.pxd` for the formats.
+The original may still arrive later. The leader therefore stores its answer to every flagged request, even one that
+changed nothing, and replays that answer for any duplicate. The flag is encoded by padding one of the request's varints.
+See `_store/deduplication.pxd` and `_store/locks.pxd` for the formats.
 """
 
 from __future__ import annotations

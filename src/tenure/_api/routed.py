@@ -1,4 +1,4 @@
-"""`RoutedKeyValue`: the API of a store with several groups, which can be local or remote.
+"""`RoutedKeyValue`: the API of a store that consists of several local or remote groups.
 
 Each group has a *part*: a single-group store that accepts any key, and owns the group's rate limiter and schedules.
 """

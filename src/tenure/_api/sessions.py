@@ -29,7 +29,7 @@ T = TypeVar("T")
 NUMBERED = b"\x03"  # the first byte of a numbered request
 SMALL_ANSWER_BYTES = 64  # the group always stores answers up to this size
 REPEATED_S = 43200.0  # how long a write may be resent; members forget their answers after a day
-IN_FLIGHT_S = 10.0  # how long an abandoned request may still arrive at a member
+IN_FLIGHT_S = 10.0  # how long an abandoned request can remain in flight to a member
 
 
 class Session:
@@ -50,13 +50,13 @@ class Session:
         return math.inf not in list(self._open.values())
 
     def last_word(self) -> bytes:
-        """Build the request that drops this session's stored answers. Any client may send it after the session ends."""
+        """Build the request that drops this session's stored answers. Any client may send it once the session ends."""
         return NUMBERED + self._id.to_bytes(8, "little")
 
     def once(self, request: bytes, send: Callable[[bytes], T]) -> T:
-        """Give a request its number and pass it to `send`, which may send it any number of times.
+        """Number a request and pass it to `send`, which can then safely resend it.
 
-        A context manager could share this code with `once_async`, but would add several microseconds to each write.
+        Sharing this code with `once_async` through a context manager would add several microseconds to each write.
         """
         ticket: list[int] = []
         is_over = False

@@ -23,8 +23,8 @@ class TransactionCalls:
     def transaction(self, *, timeout: Duration | None = None) -> Transaction:
         """Return a `Transaction` for use in `with` or `async with`.
 
-        Its writes are committed atomically at the end of the block, unless the block raises. The errors below are
-        raised by the block, not by this call. To retry after a conflict, use `run`.
+        Its writes are committed atomically at the end of the block, unless the block raises. The errors below come
+        from the `with` statement, not from this call. To retry after a conflict, use `run`.
 
         Args:
             timeout: seconds allowed from entering the block until the commit. By default, the store's timeout applies

@@ -1,7 +1,7 @@
 """`UnconfirmedState`: a snapshot that contains keys past their TTL, taken while the store rejects writes.
 
-A key only counts as expired once a write has confirmed the expiry in the log. Reading an unconfirmed key raises the
-error with which that write was rejected. All other keys can be read normally.
+A key only counts as expired once a write confirms the expiry in the log. Here the store rejected that write, so reading
+such a key raises the write's error. All other keys can be read normally.
 """
 
 from __future__ import annotations

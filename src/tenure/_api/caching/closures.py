@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Captures", "values_of"]
 
-OWN_STORE = object()  # replaces the cache's own store among the captured values, so that it always compares equal
+OWN_STORE = object()  # a placeholder for the cache's own store, so that capturing the store never causes a mismatch
 MAX_ITEMS = 10_000  # size limit for comparing by content, which takes a few microseconds per item
 ITEM_CHARACTERS = 128  # this much text counts as one item
 
@@ -72,12 +72,12 @@ def captured_by(function: Any, seen: set[object]) -> Iterator[object]:
             values.append(cell.cell_contents)
     if "<locals>" in function.__code__.co_qualname:
         defaults = (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values())
-        # Skip the outermost function's defaults that have a digest, since the cache key already covers them.
+        # Skip a default of the outermost function if it has a digest, since the cache key already covers it.
         values += (default for default in defaults if not is_outermost or not content_of(default))
     for value in values:
         inner = value
         if type(value) is FunctionType and hasattr(value, "invalidate_all"):
-            inner = getattr(value, "__wrapped__", value)  # a cached function, such as this one if it is recursive
+            inner = getattr(value, "__wrapped__", value)  # unwrap a cached function (a recursive one captures itself)
         if type(inner) is not FunctionType:
             yield value
             continue

@@ -71,7 +71,7 @@ class BoundMethod:
 
     def __getattribute__(self, name: str) -> Any:
         method = own(self, "_method")
-        if name == "invalidate" and method.invalidate is method._invalidate:  # a test may have replaced it
+        if name == "invalidate" and method.invalidate is method._invalidate:  # a test may have patched `invalidate`
             return partial(method._invalidate_bound, method.__self__)
         return getattr(method, name)
 

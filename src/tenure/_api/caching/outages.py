@@ -1,4 +1,4 @@
-"""`Outage`: a thread-safe circuit breaker that stops a process's caches from waiting for an unresponsive store.
+"""`Outage`: a thread-safe, per-process circuit breaker that stops caches from waiting for an unresponsive store.
 
 The breaker opens when a call fails after a noticeable wait. Later calls then fail immediately, until a probe on
 tenure's background thread gets a response. Fast failures do not open the breaker, since they do not hold up callers.
@@ -31,7 +31,7 @@ __all__ = ["Outage", "is_outage", "logger", "outage_of", "warn_once", "warned"]
 
 logger = get_logger("tenure.cache")
 
-WAITED_S = 0.25  # a failure opens the breaker if it took this long, or half of the call's timeout
+WAITED_S = 0.25  # the breaker opens if a failed call took this long, or used half of its timeout
 PROBE_TIMEOUT_S = 2.0
 PROBE_PAUSE_S = 0.25
 UNPROBED_SKIP_S = 5.0  # how long to skip calls if no thread can run probes, as in uWSGI without threads
@@ -157,6 +157,6 @@ outages: PerProcess[WeakKeyDictionary[Backend, Outage]] = PerProcess(WeakKeyDict
 
 
 def outage_of(backend: Backend) -> Outage:
-    """Return this process's circuit breaker for `backend`, which all of its caches share."""
+    """Return the circuit breaker for `backend`. All caches in this process that use the backend share it."""
     by_backend = outages.get()
     return by_backend.get(backend) or by_backend.setdefault(backend, Outage())

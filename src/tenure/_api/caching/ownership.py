@@ -1,9 +1,9 @@
 """`Ownership`: keeps functions that have the same default name from getting each other's results. Thread-safe.
 
 Cache keys include neither a function's code nor its captured values, so two functions with the same name would collide.
-Within a process, only the first definition of a name in a file may use the cache. A closure must also have captured the
-same values as the first closure called under that name. The check is made on a function's first call, when its
-variables have been assigned and its store is open.
+Within a process, only the first definition of a name in a file may use the cache. If several closures share a name,
+each must have the same captured values as the one that was called first. The check runs on a function's first call, by
+which time its variables are assigned and its store is open.
 
 Functions only conflict if their stores may share data; see `Backend.data_scope`.
 """
@@ -91,7 +91,7 @@ class Ownership:
         load.stores.setdefault(self._line, set()).add(weakref.ref(self._store))
 
     def owns_name(self) -> bool:
-        """Return whether this function owns its name. If not, log a warning that explains how to fix it."""
+        """Return whether this function owns its name. If not, log a warning that suggests a fix."""
         if self._owns_name is None:
             self._owns_name = self._is_first_definition() and self._is_like_first_closure()
         return self._owns_name

@@ -4,8 +4,8 @@ One waiter polls the entry, and the others read it only after that waiter has se
 never results, so no lock is needed: a race just costs an extra request or pause. No waiter relies on another to make
 progress, since any of them may be cancelled or stuck in a blocked event loop.
 
-If the store rejects a claim, for example because it is full, polling cannot reveal that. After a rejection, every
-waiter that saw the entry in the same state therefore tries to claim it for itself.
+Polling cannot reveal that the store rejected a claim (because the store is full, for example). After a rejection, each
+waiter therefore makes its own attempt, as long as the entry's state is unchanged.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Poll:
     def __init__(self) -> None:
         self.seen: object = None
         self._read_at = self._claiming_until = 0.0
-        self._refused_in: object = None  # the entry's state when the last attempt to claim it raised
+        self._refused_in: object = None  # the entry's state the last time a claim attempt raised an error
 
     @contextlib.contextmanager
     def waiting(self) -> Iterator[Poll]:
@@ -75,5 +75,5 @@ polls: WeakValueDictionary[tuple[int, int, bytes], Poll] = WeakValueDictionary()
 
 
 def poll_of(data: Database, key: bytes) -> Poll:
-    """Return the `Poll` for an entry. It is kept only while a waiter references it."""
+    """Return the `Poll` for an entry. A `Poll` is discarded once no waiter references it."""
     return polls.setdefault((id(data.backend), data.number, key), Poll())

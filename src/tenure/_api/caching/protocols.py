@@ -2,7 +2,7 @@
 
 A decorator overload for coroutine functions would also match functions that return `Any` or a type variable. The
 decorator therefore always returns an `Inferred`, which preserves the result type and satisfies one of the public
-protocols. Only its invalidation methods depend on whether that type is a coroutine.
+protocols. Whether the result is a coroutine affects only the types of the invalidation methods.
 """
 
 from __future__ import annotations

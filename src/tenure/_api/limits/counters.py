@@ -7,8 +7,8 @@ process may allow before the group has counted those requests.
 Each *procedure* is a generator that yields its reads and writes, so the blocking and asyncio APIs can share it. Only
 one procedure works on a window at a time.
 
-Incrementing a counter needs no read and never conflicts, but it counts a request even if that request is then refused.
-This is harmless if the window is already full. When it would waste capacity that later requests could use,
+Incrementing a counter needs no read and never conflicts, but it also counts requests that are then refused. This is
+harmless if the window is already full. Where an increment would waste capacity that later requests could use,
 `count_carefully` reads the counter first and updates it with compare-and-set. Counters are never decremented, because
 the decrement could land in the next window.
 """
@@ -56,7 +56,7 @@ Steps: TypeAlias = "Generator[bytes | tuple[Read, list[bytes]], Any, T]"  # yiel
 Batch: TypeAlias = "dict[Window, list[Question]]"
 
 SMALL_PART = 64  # a refused request may still be counted if it costs at most 1/64 of the limit
-# A small limit fills up before it can cause this many conflicts, so only large, busy limits reach this bound.
+# Only large, busy rate limits cause this many conflicts. A small one is used up first.
 MAX_CONFLICTS = 12
 
 
@@ -177,8 +177,8 @@ def count_together(batch: Batch, grant: Grant) -> Steps[None]:
 def count_carefully(window: Window, questions: list[Question], grant: Grant) -> Steps[None]:
     """Read a window's counter, then use compare-and-set to count only the questions that fit within the limit.
 
-    Falls back to `count_together` if the count is well below the limit, or after `MAX_CONFLICTS` conflicts. If the
-    counter exists, this also determines when the window ends.
+    Falls back to `count_together` if the count is well below the limit, or after `MAX_CONFLICTS` conflicts. Reading
+    an existing counter also reveals when the window ends.
     """
     if window.unconfirmed():
         yield from count_together({window: []}, grant)

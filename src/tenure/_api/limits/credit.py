@@ -1,4 +1,4 @@
-"""`Credit`: the fraction of every rate limit that a process may allow locally, before the group has counted it.
+"""`Credit`: the fraction of each rate limit that a process may spend locally, without first asking the group.
 
 All processes together get a quarter of each limit. A process *reserves* its share by holding a lock whose name encodes
 the amount. Locks are used because they expire, work when the store is full, do not show up as keys, and exist in every
@@ -6,7 +6,7 @@ release. Two rules keep the total within bounds:
 
 - After increasing its reservation, a process lists all reservations and uses only the credit that the others have not
   reserved. If several processes race, the last one to list the reservations sees all of them.
-- Before releasing a reservation, a process stops using it and reports the requests that it allowed under it.
+- Before releasing a reservation, a process stops spending that credit and reports the requests already allowed.
 
 Each process aims for an equal share. A new process starts with a reservation of zero, which signals the others to lower
 theirs. A *grant* (`Grant`) is reserved credit that the process may use now. Amounts are in *units* of 1/16384 of a
@@ -50,10 +50,10 @@ RENEW_S = 8.0  # the renewal interval, and the longest time between two reviews
 REVIEW_S = 1.0  # the shortest time between two reviews
 LISTED_PER_S = 16  # reviews are paced to list about this many locks a second, to avoid flooding the group
 IDLE_S = 30.0  # credit is released after this long without requests
-# How many unused reservations to track. Retries during an outage can create more, which are left to expire.
+# How many unused reservations to track. If retries during an outage create more, the extra ones are left to expire.
 MAX_RESERVATIONS = 2
 NO_CREDIT = "cannot reserve a local share of the rate limits, so every request goes to the group: %s"
-GRACE_S = 0.05  # time for callers that read a grant just before it was lowered to finish using it
+GRACE_S = 0.05  # after a grant is lowered, how long to wait for callers that still use the old amount
 
 
 class Grant:
@@ -75,7 +75,7 @@ class Grant:
         self.version = version
 
     def share_of(self, limit: int, now: float) -> int:
-        """Return how many requests this grant allows before the group must count them, or 0 if it has expired."""
+        """Return how many requests may be allowed locally under this grant. An expired grant allows none."""
         return limit * self.units >> UNIT_BITS if now < self.until else 0
 
 
@@ -148,7 +148,7 @@ class Credit:
                 except Closed:
                     return
                 except TenureError as error:
-                    if not has_failed and not isinstance(error, Timeout | OutcomeUnknown):  # `Sender` reports those
+                    if not has_failed and not isinstance(error, Timeout | OutcomeUnknown):  # `Sender` reports timeouts
                         problems.log(logger, logging.WARNING, NO_CREDIT, error)
                     pause_s, has_failed = REVIEW_S, True
                 await asyncio.sleep(pause_s)

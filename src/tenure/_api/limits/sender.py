@@ -87,7 +87,7 @@ class Sender:
     def begin(self, window: Window, ended: Window | None) -> Window:
         """Make `window` the current window of its limit in place of `ended`, and return it.
 
-        If another caller won the race, return its window instead.
+        If another caller installed a window first, return that window instead.
         """
         self._begun.append(window)
         if ended is not None:
@@ -95,7 +95,7 @@ class Sender:
         return self.windows.setdefault(window.name, window)
 
     def forget(self, window: Window) -> None:
-        """Remove `window` from `windows`, unless a newer window of its limit has replaced it."""
+        """Remove `window` from `windows`, unless it was already replaced by a newer window."""
         if self.windows.get(window.name) is window:
             removed = self.windows.pop(window.name, window)
             if removed is not window:
@@ -223,7 +223,7 @@ class Sender:
         return batch
 
     async def _round(self, batch: Batch) -> bool:
-        """Send the counts and questions of one batch. Returns whether the group has answered all requests."""
+        """Send the counts and questions of one batch. Returns whether the group answered every request."""
         self.unsent.difference_update(batch)  # done first, so that a request arriving now requeues its window
         if not (jobs := self._plan(batch)):
             return True
@@ -253,7 +253,7 @@ class Sender:
             if window.end <= now and (window.seen_at or window.slides or not questions):
                 for question in questions:
                     question.answer(None)
-                # Drop the late counts of a fixed window, since they would be added to the next window.
+                # Once a fixed window ends, drop its unsent counts, or they would be added to the next window.
                 if window.slides and window.unconfirmed():
                     together[window] = []
             elif not questions:
@@ -306,7 +306,7 @@ class Sender:
         """Handle a failed procedure: pass `error` to the callers, and keep the counts for the next write.
 
         If the write's outcome is unknown, the counts may be added twice, which only makes the limit stricter. Returns
-        True if the group did respond, and the error only means that a counter's value is not an integer.
+        True if the failure was caused by a non-integer counter, which means that the group did respond.
         """
         questions = [question for asked in batch.values() for question in asked]
         if isinstance(error, InvalidArgument) and error.details.get("reason") in DAMAGED:

@@ -1,10 +1,10 @@
 """`Attempt`: the algorithm for acquiring semaphore permits, which uses only plain locks.
 
 A *permit* is a lock with a unique name, made of the semaphore's name, a zero byte, the *size* that the caller specified
-for the semaphore, and a random number. A caller first takes its permit and then lists all permits. It is admitted if
-fewer than *size* permits are ahead of its own. This is safe because, of all the callers that hold permits at the same
-time, the last to take its permit has seen all the others. A permit stays listed until its expiry is recorded in the
-log, so safety does not depend on TTLs or delays. Callers whose permits are taken in one batch share one listing.
+for the semaphore, and a random number. A caller first takes its permit and then lists all permits. The caller is
+admitted if fewer than *size* permits are ahead of its own. This is safe because, in any set of concurrent holders, the
+last to arrive saw all the others. A permit stays listed until its expiry is recorded in the log, so safety does not
+depend on TTLs or delays. Callers whose permits are taken in one batch share one listing.
 
 The *queue* is one more lock, whose name ends with the zero byte. Callers that find the semaphore full, or the queue
 taken, wait for that lock; see `waitlists`.
@@ -87,7 +87,7 @@ class Attempt:
     """One attempt to take a permit for each of `waiters`, without waiting for permits to become free.
 
     All waiters must have specified the same semaphore size. To make the attempt, call `run` or `run_async` with the
-    result of `look()`, `take()` or `take_if_vacant()`. If that raises, all permits are released.
+    result of `look()`, `take()` or `take_if_vacant()`. If the run raises, all of its permits are released.
 
     Attributes:
         permits: the acquisitions that have not been released. After a run, only admitted waiters have one.
@@ -145,7 +145,7 @@ class Attempt:
         began = now_s()
         permits = list(map(self._new_permit, self._waiters))
         yield together([(permit.take, permit.take_async, (self._deadline,)) for permit in permits])
-        # If taking the permits was slow, a server on the older version 01a181e4 may omit a permit from the listing.
+        # After a slow acquisition, a server on the older release `01a181e4` may omit a permit from the listing.
         was_quick = now_s() < began + self._terms.certain_s
         for permit in permits:
             renewals().keep(permit)
@@ -181,7 +181,7 @@ class Attempt:
         return permit
 
     def _take_again(self, permits: list[Acquisition]) -> Steps[list[Acquisition]]:
-        """Request `permits` a second time, as a guard against a failover. Returns those that still have their tokens.
+        """Request `permits` again, to guard against a failover. Returns the permits whose tokens are unchanged.
 
         This is needed for stores such as PostgreSQL, where a failover can lose lock renewals, so that a listing omits
         holders that are still running. After a failover, the store grants no locks for `failover_pause_s`, which gives
@@ -197,10 +197,10 @@ class Attempt:
     def _look_promptly(self) -> Steps[Listing]:
         """List the permits, retrying until an answer arrives fast enough to trust. Raises `Timeout` if none does.
 
-        The older version 01a181e4 uses the server's clock to decide which permits have expired. If the server stalls
-        just before listing them, it omits permits that were renewed during the stall. Holders consider a permit lost a
-        safety margin before it expires, so a listing that takes less time than that margin cannot miss an active holder
-        that uses the same TTL.
+        The older release `01a181e4` uses the server's clock to decide which permits have expired. If the server stalls
+        just before listing them, it omits permits that were renewed during the stall. However, holders give up on a
+        permit slightly before it expires. A listing that finishes within that safety margin cannot miss an active
+        holder with the same TTL.
         """
         margin_s = self._terms.ttl_ms / 1000 - self._terms.certain_s
         ends_at = max(self._deadline, now_s()) + acquisitions.GRACE_S

@@ -105,16 +105,16 @@ class Entering:
         )
 
     def _own_permit(self) -> Acquisition | None:
-        """Return the permit from the direct attempt, if any. Raises `LockHeld` if it failed and the time is up."""
+        """Return the permit from the direct attempt. Without one, return None, or raise `LockHeld` if time is up."""
         permit = self._attempt.permits.get(self._waiter)
         if permit is None and now_s() >= self._deadline:
             raise self._terms.held()
         return permit
 
     def _collect(self) -> Acquisition | None:
-        """Return the permit that the waitlist has taken, or raise its error.
+        """Return the permit that the waitlist took for this caller, or raise the error from that attempt.
 
-        Returns None if the caller was too slow to collect the permit, and has to start over.
+        Returns None if the caller came for the permit too late and must start over.
         """
         outcome = self._waiter.collect()
         if isinstance(outcome, Exception):

@@ -56,8 +56,8 @@ class LockObject(Generic[L]):
 
     Each lock object keeps its acquisitions in a linked list. A granted acquisition is appended with an atomic
     `setdefault`, but only if the previous one has ended. Only one block can therefore run per object, even if the lock
-    has been lost. A waiter that is granted the lock while the previous block is still running releases it so that other
-    clients can proceed, and tries again when that block ends.
+    has been lost. If a waiter gets the lock while the previous block is still running, the waiter releases the lock so
+    that other clients can proceed. It tries again when that block ends.
     """
 
     _new_loss: Callable[[Terms, Acquisition | None], L]
@@ -143,7 +143,7 @@ class LockObject(Generic[L]):
     ) -> None:
         """Guard against a deadlock with `holder`, the acquisition in this process that holds the lock.
 
-        Warn if the caller is about to wait for itself. Raise if it would block the thread that the holder's task needs.
+        Warn if the caller is about to wait for itself. Raise if waiting would block the holder's event loop thread.
         """
         terms, block = self._terms, holder.block
         if is_inside or (block.was_acquired() and caller.is_like(block.caller)):
@@ -196,7 +196,7 @@ class LockObject(Generic[L]):
     # --------------------------------------------------------------------------------------------------------- leaving
 
     def _ended_acquisition(self, entry: Entry | None) -> Acquisition | None:
-        """End an entry. Returns the acquisition if this was its last entry: the caller must then release the lock."""
+        """End an entry. If no entries remain, returns the acquisition, which the caller must then release."""
         acquisition = self._latest()
         if acquisition is None or not acquisition.here[0]:  # after a fork, the lock still belongs to the parent
             return None
@@ -243,7 +243,7 @@ class Lock(LockObject[Loss]):
         return owner_from(spans.query(self._terms.backend, self._owner_query(), limit_s))
 
     def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:
-        """Revoke the lock so that the holder with this token, which may be in any process, can no longer renew it.
+        """Revoke the lock, so that the holder with this token can no longer renew it. Works from any process.
 
         The lock becomes free when its TTL expires or the holder releases it. The holder's `lost` event is set before
         then, but its code keeps running. Only systems that check fencing tokens can reject its requests.
@@ -366,7 +366,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         return owner_from(await spans.query_async(self._terms.backend, self._owner_query(), limit_s))
 
     async def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
-        """Revoke the lock so that the holder with this token, which may be in any process, can no longer renew it.
+        """Revoke the lock, so that the holder with this token can no longer renew it. Works from any process.
 
         See `Lock.revoke`.
         """
@@ -444,7 +444,7 @@ complete_docstrings(AsyncLock, Lock)
 
 
 def give_back(acquisition: Acquisition | None) -> None:
-    """Release an acquisition whose block has ended. The background thread takes over if that fails."""
+    """Release an acquisition whose block has ended. If the release fails, the background thread retries it."""
     if acquisition is None:
         return
     keeper = renewals()

@@ -42,8 +42,8 @@ def check_arguments(token: object, force: object) -> None:
 def revoke(backend: Backend, name: bytes, token: int, timeout_s: float | None, *, force: bool = False) -> bool:
     """Stop the holder with `token` from renewing the lock. With `force`, free the lock immediately.
 
-    Returns whether that holder had the lock. With `force`, the owner is looked up beforehand: if the response is lost
-    and the request is retried, the retry finds the lock already free.
+    Returns whether that holder had the lock. With `force`, this function looks up the owner first, because a retry
+    after a lost response would find the lock already free.
     """
     check_arguments(token, force)
     deadline = deadline_of(timeout_s)

@@ -33,7 +33,7 @@ class Waiter:
         restarts: how many times the caller has had to start over.
         number: a sequence number that records the order of arrival.
         block: identifies the caller. Each permit gets a copy.
-        outcome: the permit's acquisition or an error. If it is still None once answered, the caller must start over.
+        outcome: the permit's acquisition or an error. An answer of None tells the caller to start over.
     """
 
     def __init__(self, terms: Terms, size: int, entry: Entry, deadline: float, restarts: int) -> None:
@@ -69,7 +69,7 @@ class Waiter:
         return self.outcome if self._uncollected.pop(None, False) else None
 
     def leave(self) -> None:
-        """Clean up after an interrupted caller, releasing any permit that it has received or will receive."""
+        """Clean up after an interrupted caller. Any permit delivered to the caller, now or later, is released."""
         self._is_answered = True
         if isinstance(outcome := self.outcome, Acquisition):
             discard(outcome)

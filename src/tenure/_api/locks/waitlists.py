@@ -7,7 +7,7 @@ in order of arrival, which keeps the semaphore fair across processes. This is co
 
 A party's *turn* lasts as long as it holds the queue lock. During its turn, the party renews that lock, polls for free
 permits and takes them. Releasing a permit in this process triggers an immediate poll. The party releases the queue lock
-before its last waiter returns, so that the waiter finds the queue empty if it acquires again right away.
+before its last waiter returns. If that waiter immediately asks for another permit, it then finds the queue empty.
 
 Safety does not depend on any of this. See `admission` for the rule that admits callers, and for the terminology.
 """
@@ -150,7 +150,7 @@ class Waitlist:
             background().spawn(self._receive())
 
     async def _receive(self) -> None:
-        """Group new waiters into parties. Try to admit each party directly if the queue is empty, or else queue it."""
+        """Group new waiters into parties. If the queue is empty, try to admit a party directly; otherwise it queues."""
         try:
             while self._arrived.waiters:
                 party = await self._gather()
@@ -171,7 +171,7 @@ class Waitlist:
     async def _gather(self) -> Party:
         """Return the new waiters as a party.
 
-        Callers that are still making a direct attempt came first, so wait for them: they join the party if they fail.
+        First wait for earlier callers that are still trying to take a permit directly. Those that fail join the party.
         """
         if not await self._notifier.wait_for_async(lambda: not self.trying, TRYING_S):
             self.trying.clear()
@@ -216,7 +216,7 @@ class Waitlist:
             try:
                 renewals().add(turn)
                 await turn.take_async(math.inf)
-                turn.until = 0.0  # so `Renewals` neither renews it nor reports its loss
+                turn.until = 0.0  # stops `Renewals` from renewing the queue lock or reporting it as lost
                 last = await self._admit_in_turn(party, turn)
             except asyncio.CancelledError:  # the party's last waiter has left
                 await leave_queue(turn)
@@ -346,7 +346,7 @@ class Waitlist:
 
 
 async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
-    """Fail `waiter` with `LockHeld`. If a probe shows that the group is unavailable, report that error instead.
+    """Fail `waiter` with `LockHeld`. If a probe finds the group unavailable, use the probe's error instead.
 
     `leaving` is the task, if any, that is releasing the queue lock.
     """
@@ -399,7 +399,7 @@ all_waitlists: PerProcess[WeakValueDictionary[tuple[Backend, bytes], Waitlist]] 
 
 
 def waitlist_of(terms: Terms) -> Waitlist:
-    """Return this process's waitlist for a semaphore. It exists while it has callers, tasks or permits.
+    """Return this process's waitlist for a semaphore. A waitlist lives as long as it has callers, tasks or permits.
 
     Racing threads may each get their own waitlist, which only costs extra requests.
     """

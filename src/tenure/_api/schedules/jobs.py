@@ -83,7 +83,7 @@ class Job:
     Attributes:
         thread: the thread or greenlet that calls the function.
         was_cut_off: whether the function's coroutine was cancelled at the time limit.
-        paused_at: when the function was asked to stop because the main thread had exited, or `math.inf` if it was not.
+        paused_at: when the function was asked to stop because the main thread exited. Initially `math.inf`.
     """
 
     def __init__(
@@ -140,7 +140,7 @@ class Job:
         return False
 
     def _await(self, awaitable: Awaitable[object]) -> bool:
-        """Run the function's awaitable, and wait for it. Returns False if its event loop cancelled it or was closed."""
+        """Run the function's awaitable to completion. Returns False if the event loop cancels it or closes first."""
         coroutine = self._within_limit(awaitable)
         if self._loop is None:
             error = asyncio.run(coroutine)

@@ -18,8 +18,8 @@ __all__ = ["SWITCH", "call_wrapped", "dedicate", "holds", "switch", "takes_part"
 SWITCH = "TENURE_SCHEDULES"
 ON, OFF = ("on", "1", "true", "yes"), ("off", "0", "false", "no")
 
-# The frameworks that have disabled runs because this process is not a server. They cannot just set `SWITCH`, since
-# child processes would inherit it.
+# The frameworks that have disabled runs because this process is not a server. They cannot just set the environment
+# variable `SWITCH`, since child processes would inherit it.
 holds: set[str] = set()
 wrappers: list[Callable[[Callable[[Run], Any], Run], Any]] = []  # each takes (call, run), and calls `call(run)`
 is_dedicated = False
@@ -34,7 +34,7 @@ def switch() -> bool | None:
 
 
 def takes_part() -> bool:
-    """Whether this process may start scheduled runs: neither a framework nor `TENURE_SCHEDULES` forbids that."""
+    """Whether this process may start scheduled runs. A framework or `TENURE_SCHEDULES` can disable them."""
     return (is_dedicated or switch() is not False) and not holds
 
 

@@ -1,4 +1,4 @@
-"""`Plan`: holds the validated arguments of `store.every`, and computes from them which run is due.
+"""`Plan`: holds the validated arguments of `store.every` and uses them to decide which run is due.
 
 A *timetable* is a function that returns the next due time, in Unix milliseconds. A `Record` is the stored state of a
 schedule's latest run.

@@ -86,18 +86,18 @@ class Record:
     def shortened(self, size: int) -> bytes:
         """Encode the record in at most `size` bytes if possible, so that it fits in a full store.
 
-        The error text is truncated first. If that is not enough, only the fields that release 3757888 uses are kept.
+        The error text is truncated first. If that is not enough, only the first five fields are kept.
         """
         record = self
         while len(value := record.encode().rstrip()) > size and record.error:
             record = replace(record, error=record.error[: len(record.error) * 3 // 4])
-        if len(value) > size:  # the previous record may be from release 3757888, which used less padding
+        if len(value) > size:  # the older release `3757888` may have written the previous record, with less padding
             value = json.dumps(dict(list(asdict(record).items())[:5]), separators=(",", ":")).encode()
         return value.ljust(size)
 
     @staticmethod
     def decode(key: bytes, value: bytes) -> Record:
-        """Decode the `value` that is stored at `key`. Unknown fields are ignored, so a later release can add some."""
+        """Decode the `value` stored at `key`. Unknown fields are ignored, for forward compatibility."""
         try:
             fields = json.loads(value)
             run = (
@@ -121,7 +121,7 @@ class Record:
 
 
 async def read_record(backend: Backend, key: bytes) -> tuple[bytes | None, int]:
-    """Return the value of `key` or None, and the store's version (revision) at which it was read."""
+    """Return the value of `key` (None if missing) and the store's version at the time of the read."""
     pairs, version = await reads.range_async(backend, key, key + b"\0", None)
     return pairs.get(key), version
 

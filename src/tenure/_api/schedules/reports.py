@@ -78,7 +78,7 @@ class Reports:
 
     @contextlib.contextmanager
     def running(self, due_ms: int) -> Iterator[None]:
-        """Wrap a run. If the schedule has no time limit, report the run as overdue while it delays the next run."""
+        """Wrap a run. A run with no time limit is reported as overdue for as long as it delays the next one."""
         plan, is_shown = self._plan, False
         limit_s = (plan.timetable(due_ms) - due_ms) / 1000 + TOLERANCE_S
 

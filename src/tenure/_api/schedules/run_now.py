@@ -1,4 +1,4 @@
-"""Requests an extra run of a schedule, which one of the schedule's processes then starts."""
+"""Requests an extra run of a schedule. One of the processes that declared the schedule then starts the run."""
 
 from __future__ import annotations
 

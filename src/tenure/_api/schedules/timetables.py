@@ -123,7 +123,7 @@ def next_daily(at: time, zone: tzinfo, after: int) -> int:
     """Return the next occurrence of the time of day `at` in `zone`, later than the instant `after`.
 
     There is exactly one occurrence per day, even across daylight saving changes. If the time occurs twice, the first
-    occurrence is used. If it does not exist, it is shifted by the length of the gap.
+    occurrence is used. If the clocks skip that time, the run is shifted by the length of the gap.
     """
     today = date_of(after, zone).date()
     instants = (instant_of(datetime.combine(today + timedelta(days), at, zone)) for days in count(-1))
@@ -131,7 +131,7 @@ def next_daily(at: time, zone: tzinfo, after: int) -> int:
 
 
 def next_beginning(is_wanted: Callable[[datetime], bool], zone: tzinfo, after: int) -> int:
-    """Return the next midnight that begins a day for which `is_wanted` is true.
+    """Return midnight at the start of the next day that satisfies `is_wanted`.
 
     This lets "@daily", "@weekly" and the like work without the `cron` extra.
     """
@@ -169,7 +169,7 @@ def latest_due(timetable: Timetable, after: int, now: int) -> int | None:
     """Return the last due instant in (`after`, `now`], or None if there is none.
 
     Millions of runs can be missed during a long outage, and evaluating a cron expression can take milliseconds. Instead
-    of iterating over them, this searches backwards from `now` in doubling steps, and then bisects.
+    of visiting every run, search backwards from `now` in doubling steps, and then bisect.
     """
     due, upper = timetable(after), now
     if due > now:

@@ -57,9 +57,9 @@ class Field(NamedTuple):
     is_secret: bool = False
 
     def encode(self) -> bytes:
-        """Encode the field as the note of its notice, shortened if necessary to fit into `MAX_NOTE` bytes.
+        """Encode the field as a lock's note, shortened if necessary to fit in `MAX_NOTE` bytes.
 
-        The first line is empty, because that line of a lock's note is reserved for naming the process that holds it.
+        The note's first line is left empty, because it is reserved for identifying the lock's holder.
         """
         short = self._replace(type=cut(self.type), default=self.default and cut(self.default), choices=())
         notes = (
@@ -69,10 +69,10 @@ class Field(NamedTuple):
         return next(note for note in notes if len(note) <= MAX_NOTE)
 
     def _as_json(self) -> dict[str, object]:
-        """Return the attributes for JSON, without `is_secret` if it is false.
+        """Return the attributes as a JSON-compatible dict. `is_secret` is omitted when false.
 
-        Omitting it keeps the note identical to what the older version 01a181e4 writes. Otherwise processes on that
-        version would keep overwriting the note.
+        The omission keeps the note identical to the one that the older release `01a181e4` writes. Otherwise processes
+        on that release would keep overwriting the note.
         """
         return {name: value for name, value in self._asdict().items() if value is not False}
 

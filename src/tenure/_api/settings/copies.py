@@ -52,7 +52,7 @@ def is_slow(copier: Copier, value: object) -> bool:
 
 
 def own_copy(instance: Any) -> Any:
-    """Return a copy that shares no mutable containers or models with `instance`, or `instance` if it is immutable."""
+    """Copy `instance` so that no mutable container or model is shared. An immutable instance is returned as is."""
     return instance if (copier := Search().copier_of(instance, 0)) is None else copier(instance)
 
 

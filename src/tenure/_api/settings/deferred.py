@@ -36,7 +36,8 @@ class DeferredFeed:
     ) -> None:
         """Create the settings object for `model` without opening the store.
 
-        `declare()` opens the store and returns the real settings object. `when_open(call)` runs `call` once it is open.
+        `declare()` opens the store and returns the real settings object. `when_open(call)` defers `call` until the
+        store is open.
         """
         Builder(model)  # reject an invalid model early
         self._declare = declare
@@ -91,7 +92,7 @@ class DeferredFeed:
         return await (self._live or await asyncio.to_thread(self._feed)).wait_async(limit_s)
 
     def add_callback(self, callback: Callable[[Any, Any], object]) -> None:
-        """Register a callback once the store is open. This must not open the store, since it runs at import time."""
+        """Register a callback once the store is open. Called at import time, so it must not open the store itself."""
         self._when_open(lambda: self._feed().add_callback(callback))
 
 
@@ -103,7 +104,7 @@ def unread_instance(model: type, feed: Callable[[], LiveSettings]) -> object:
         __class__ = model
 
         def __getattr__(self, name: str) -> Any:
-            # Extra fields are known only from the store.
+            # Pydantic's extra fields can only be discovered by reading the store.
             if takes_extras and not name.startswith("_") and name != "model_extra":
                 return getattr(feed().current, name)
             if name.startswith("__") and name != "__dict__":

@@ -1,4 +1,4 @@
-"""`Expiries`: detects that a settings key has expired before the watch reports it.
+"""`Expiries`: detects expired settings keys without waiting for the watch to report them.
 
 A watch reports an expiry only when the leader removes the key, which can take minutes if many keys have expired.
 """
@@ -37,22 +37,22 @@ class Expiries:
         """`notifier` is notified when `has_news` becomes true."""
         self._backend, self._notifier = backend, notifier
         self._due: dict[bytes, float] = {}
-        self._unknown: set[bytes] = set()  # the keys whose TTLs were not requested yet
+        self._unknown: set[bytes] = set()  # the keys whose TTLs have not been requested yet
         self._asking: asyncio.Task[None] | None = None
         self._answers: dict[bytes, int | BaseException | None] = {}
 
     def left_s(self) -> float:
-        """Return the seconds until `review` should be called, even if nothing changes."""
+        """Return the seconds until the next `review` is due, assuming that no key changes first."""
         return min(self._due.values(), default=math.inf) - now_s()
 
     def has_news(self) -> bool:
-        """Whether `review` should be called now, because answers have arrived."""
+        """Whether TTL replies have arrived, in which case `review` should be called now."""
         return bool(self._answers)
 
     def review(self, shown: Set[bytes], changed: Set[bytes]) -> bool:
         """Look up any TTLs that may have changed. Returns whether any key in use (`shown`) may have expired.
 
-        If a TTL request has failed, this raises its error.
+        Re-raises the error from any failed TTL request.
         """
         answers, self._answers = self._answers, {}
         overdue = {key for key, due in self._due.items() if due <= now_s() and key in shown}

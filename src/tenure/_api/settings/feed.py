@@ -73,8 +73,8 @@ class Feed:
         """Register a function to be called whenever the settings change.
 
         Callbacks run one at a time in a separate thread. Changes that arrive while a callback is running are reported
-        together in the next call. A coroutine function runs on the event loop from which it was registered, or on a new
-        one if there is none.
+        together in the next call. A coroutine function runs on the event loop from which it was registered. If no such
+        loop is running, it gets a new one.
 
         Args:
             callback: called as `callback(before, after)`, with two instances of the model.
@@ -120,7 +120,7 @@ def call_back(
 
 
 def feed_of(settings: object) -> Feed:
-    """Return the `Feed` of a settings object, for checking that it is up to date or registering change callbacks.
+    """Return a settings object's `Feed`, which reports whether the settings are current and accepts change callbacks.
 
     Args:
         settings: an object returned by `store.settings`.

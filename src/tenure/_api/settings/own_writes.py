@@ -45,7 +45,7 @@ def add(follower: Follower) -> None:
 
 
 def remove(follower: Follower) -> None:
-    """Unregister a settings object. Its prefix stays in `followers`, since another thread may be adding to that set."""
+    """Unregister a settings object. An empty set stays in `followers`, since another thread may be adding to it."""
     followers.get(follower.prefix, set()).discard(follower)
 
 

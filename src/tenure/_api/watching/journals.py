@@ -1,8 +1,8 @@
 """`ChangeReader`: reads the changes under a set of prefixes, from a replica's journal or from the leader.
 
-A *replica* is a copy of the store in this machine's memory, which a Raft member keeps up to date; a `View` reads it.
-Its *journal* is its list of recent changes. A *cursor* is a position in that list: the store's *version*, which grows
-with each write, and an index among that version's changes. A *page* is one batch of changes.
+A *replica* is a copy of the store in this machine's memory, kept up to date by a Raft member and read through a `View`.
+The replica's *journal* lists recent changes. A *cursor* is a position in that list. It pairs the store's *version*
+(which grows with each write) with an index among that version's changes. A *page* is one batch of changes.
 
 With `shared=True`, one process runs the member on behalf of the others. If a different process takes over, the replica
 is replaced. This code runs only on tenure's background thread, or on a helper thread while the background thread is
@@ -183,7 +183,7 @@ class ChangeReader:
     def next_now(self) -> ChangePage | None:
         """Return the next page of the current replica, without waiting.
 
-        Returns None if the caller must use `next` instead. If the read has failed, `next` raises its error.
+        Returns None if the caller must use `next` instead. If this read fails, the error is saved for `next` to raise.
         """
         if self._watcher is None or self._error is not None:
             return None
@@ -232,7 +232,7 @@ class ChangeReader:
         return page
 
     def _use(self, view: View | None) -> None:
-        """Switch to the journal of `view`, or detach if it is None.
+        """Switch to the journal of `view`. With `view=None`, just detach from the current journal.
 
         Dropping the old view frees a stopped member's memory before the next member loads its data.
         """

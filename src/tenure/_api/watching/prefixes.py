@@ -1,10 +1,10 @@
 """`WatchedPrefixes`: the key prefixes whose changes one `ChangeReader` asks for. Background thread only.
 
-To keep adding and removing prefixes constant-time, the key range that encloses them never shrinks, and requests to the
+Adding or removing a prefix must take constant time, so the enclosing key range never shrinks, and requests to the
 leader may still include removed prefixes. As a result, a batch of changes may contain keys that nobody is watching.
 
 A *replica* is a copy of the store in this machine's memory, which a Raft member keeps up to date. An *interest*
-registers the prefixes with that member, which then wakes this process when one of their keys changes.
+registers the prefixes with that member, which then wakes this process when a matching key changes.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class WatchedPrefixes:
         self._removals = 0  # removals since `_covering` was last rebuilt from `_all`
 
     def add(self, prefix: bytes) -> None:
-        """Add a prefix. An existing `ChangeReader` may miss its keys, so the caller must create a new one."""
+        """Add a prefix. The caller must then create a new `ChangeReader`, since the old one may miss the new keys."""
         first, end = range_around([prefix])
         self.first = min(self.first, first)
         self.end = None if self.end is None or end is None else max(self.end, end)
