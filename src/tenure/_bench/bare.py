@@ -68,7 +68,7 @@ class BareMember:
         return self.host.measure(kind, count)
 
     def measure_python(self, kind: int, count: int) -> array[int]:
-        """Like `measure`, with a Python caller."""
+        """Like `measure`, but make the calls from Python."""
         assert self.host is not None
         return each_call_ns(partial(self.host.call, kind), count)
 
@@ -116,11 +116,11 @@ class BareCluster:
         return self.members[0].call("measure_python", WRITE, count)
 
     def compiled_reads(self, count: int) -> Any:
-        """Like `reads`, from compiled code."""
+        """Like `reads`, but make the calls from compiled code."""
         return self.members[0].call("measure", READ, count)
 
     def compiled_writes(self, count: int) -> Any:
-        """Like `writes`, from compiled code."""
+        """Like `writes`, but make the calls from compiled code."""
         return self.members[0].call("measure", WRITE, count)
 
     def close(self) -> None:

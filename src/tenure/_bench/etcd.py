@@ -58,7 +58,7 @@ def rate_and_cost(
     reference_name: str,
     goals: tuple[Goal, Goal] | tuple[None, None] = (None, None),
 ) -> Iterator[Finding]:
-    """Yield two findings from the same rounds: the rate, and the members' CPU time per request."""
+    """Yield two findings from the same rounds: the throughput, and the members' CPU time per request."""
     sides = list(zip(*turns, strict=True))
     p99, peer_p99 = (median(sample.answers.p99_ms for sample in side) for side in sides)
     client_us, peer_client_us = (median(sample.client_us for sample in side) for side in sides)

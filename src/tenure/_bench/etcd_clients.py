@@ -103,7 +103,7 @@ class Clients:
 
     def grpc(self, method: Method, requests: int, connections: int, pipeline: int = 1) -> LoadCost:
         """Call `method` through gRPC, with `pipeline` calls at a time on each connection."""
-        # Failed gRPC calls also have HTTP status 200, so count the successes in the member's metrics.
+        # Even failed gRPC calls return HTTP 200, so get the number of successes from the member's metrics.
         succeeded = partial(
             metric, self.members.port, f'grpc_server_handled_total{{grpc_code="OK",grpc_method="{method}",'
         )

@@ -1,4 +1,4 @@
-"""Starts three members of whichever etcd is first on the PATH, and reads their metrics."""
+"""Starts a three-member cluster using the `etcd` on the PATH, and reads its metrics."""
 
 from __future__ import annotations
 

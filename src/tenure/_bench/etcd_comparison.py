@@ -51,7 +51,7 @@ class Effort:
     """Settings that control how long the benchmark runs."""
 
     rounds: int = 5
-    # The time limit for each kind of request. No new round starts once it has passed.
+    # The time limit for each kind of request. A round in progress is allowed to finish.
     limit_s: float = 8.0
     scale: float = 1.0  # multiplies the requests per round; at 1, a round takes about a second
     watched: int = 300
@@ -60,8 +60,8 @@ class Effort:
 def compare(live: LiveCluster, peer: Clients, effort: Effort, *, grpc: bool) -> Iterator[Finding]:
     """Compare the rate and CPU cost of each kind of request.
 
-    etcd's own clients multiplex calls over one connection, which costs the server less. When gRPC is available, both
-    systems are therefore also measured with the same number of concurrent requests spread over fewer connections.
+    etcd's own clients multiplex calls over one connection, which is cheaper for the server. So if gRPC is available,
+    extra rows measure both systems at the same concurrency but with fewer connections.
     """
     port: int = live.on_leader("redis_port")
     client = Connection(("127.0.0.1", port), None, None, ANSWER_S)

@@ -82,7 +82,7 @@ def decades(shapes: Sequence[Shape]) -> tuple[int, int]:
 def density(nanoseconds: Iterable[int], low: int, high: int) -> list[tuple[float, float]]:
     """Return a histogram's outline as (log10 of latency, height) points, with its peak at 1.
 
-    It is not smoothed, because that would spread a narrow distribution far beyond its own p99.
+    No smoothing is applied, since it would spread a narrow distribution far beyond its real p99.
     """
     bins = (high - low) * STEPS_A_DECADE
     counts = [0.0] * bins
@@ -112,7 +112,7 @@ def is_shown(count: int, fraction: float) -> bool:
 
 
 def coloured(shapes: Sequence[Shape]) -> list[tuple[Shape, str]]:
-    """Pair each shape with a colour. The calls in `COLOUR_OF` always get the same colour."""
+    """Assign a colour to each distribution. Those named in `COLOUR_OF` always get the same colour."""
     others = itertools.cycle(OTHER_COLOURS)
     return [(shape, COLOUR_OF.get(shape.name) or next(others)) for shape in shapes]
 
@@ -129,7 +129,7 @@ def new_figure(height: float) -> Any:
     """Create an empty figure that is `height` inches high.
 
     Raises:
-        MissingMatplotlib: the extra `bench` is not installed.
+        MissingMatplotlib: the `bench` extra is not installed.
     """
     try:
         from matplotlib.backends.backend_agg import FigureCanvasAgg

@@ -206,7 +206,7 @@ def compare(port: int, processes: Sequence[int], peer: Server, load: Load) -> It
     for command, pipeline, floor in (("set", 16, None), ("set", 1, None), ("get", 1, 0.9), ("get", 16, 0.6)):
         requests = load.requests if pipeline == 1 else load.pipelined_requests
         if (command, pipeline) == ("get", 1):
-            requests *= 3  # GETs are fast, and the client measures only whole milliseconds
+            requests *= 3  # lengthen the run, since GETs are fast and the client's timer has 1 ms resolution
         sides = [
             partial(measure_cost, its_processes, partial(ask, its_port, command, requests, pipeline))
             for its_port, its_processes in ((port, processes), (peer.port, [peer.process]))

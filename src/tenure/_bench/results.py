@@ -64,7 +64,7 @@ class Goal:
 
 
 def ratio_at_most(bound: float) -> Goal:
-    """Return the goal that a value is at most `bound` times its reference."""
+    """Return a goal that limits a value to `bound` times its reference."""
     return Goal("ratio", "<=", bound)
 
 
@@ -166,7 +166,7 @@ def explanations(findings: Sequence[Finding]) -> dict[str, str]:
 
 
 def number(value: float | None) -> str:
-    """Format a number with four significant digits, or as an integer from 1,000 up."""
+    """Format a number with four significant digits. Numbers of 1,000 or more are shown as integers."""
     if value is None:
         return ""
     return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.4g}"
@@ -178,7 +178,7 @@ def times(ratio: float) -> str:
 
 
 def ratio_text(ratio: float | None) -> str:
-    """Format a ratio for a table: 1.25, 0.50, or 1/650 if it is too small for two decimals."""
+    """Format a ratio for a table, such as 1.25 or 0.50. Very small ratios are shown as fractions, such as 1/650."""
     if ratio is None:
         return ""
     return f"1/{times(1 / ratio)}" if 0 < ratio < 0.02 else f"{ratio:.2f}"

@@ -1,8 +1,8 @@
 """Compares the latency of ReadIndex reads and durable writes with the skeleton, a baseline without Raft.
 
-The two are measured alternately, on the same cores and with a single caller of the same kind. The kind matters because
-a Python caller takes a few microseconds between calls, during which the event loops go back to sleep. That costs an
-extra wake-up, which a compiled caller avoids.
+The two are measured alternately on the same cores, each with a single caller. The callers are either both Python or
+both compiled, because Python takes a few microseconds between calls. In that time the event loops go back to sleep,
+which costs an extra wake-up.
 
 The performance goals apply when the leader has its own core (`placement.apart`). The goals for reads also apply when
 all members share one core. Results without pinning are reported, but have no goal.
@@ -98,7 +98,7 @@ def measure_rounds(
                 case.where.apply(processes)
                 timings = call()
                 if keep:
-                    into.add(timings[len(timings) // 10 :])  # drop the first tenth, while the threads wake up
+                    into.add(timings[len(timings) // 10 :])  # drop the first 10%, when threads are still waking up
 
     indexes = range(len(series))
     one_turn(indexes, keep=False)  # warm up buffers, caches and branch predictors
@@ -107,7 +107,7 @@ def measure_rounds(
         if turn >= 2 and time.monotonic() > end:
             break
         first = turn % len(series)
-        # A throttled disk slows down whatever runs second, so vary the order of the series and of the two sides.
+        # Disk throttling penalizes whatever runs later, so rotate the series and alternate which cluster goes first.
         one_turn([*indexes[first:], *indexes[:first]], keep=True, ours_first=turn % 2 == 1)
         step()
     for processes in (live.processes, bare.processes):

@@ -1,7 +1,7 @@
 """The measurements of `tenure bench`, with their goals. Printing and saving are left to the caller.
 
-tenure and its reference are measured alternately, so that a brief slowdown affects both. A row shows the round with
-the median ratio. All child processes are stopped before `run` returns or raises.
+tenure and each baseline are measured alternately, so that a brief slowdown affects both. Each result comes from the
+round with the median ratio between the two. All child processes are stopped before `run` returns or raises.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Effort:
     """Settings that control how long the benchmarks run."""
 
     rounds: int
-    reads: int  # per kind of read and round
+    reads: int  # per round, for each kind of read
     writes: int
     lease_reads: int
     fence_rounds: int
@@ -400,7 +400,7 @@ def run(
 
     Args:
         effort: how long to run each benchmark, such as `FULL` or `SHORT`.
-        directory: the parent of the members' temporary directories. It determines which disk is measured.
+        directory: the parent of the members' temporary directories, on the disk to be measured.
         progress: called with the name of the current step and the fraction completed.
         busy_poll_s: the value of `Config.busy_poll_s` for the members.
     """

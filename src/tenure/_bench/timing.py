@@ -27,7 +27,7 @@ __all__ = [
 
 T = TypeVar("T")
 
-MIN_ABOVE = 10  # a percentile needs this many slower timings to be meaningful
+MIN_ABOVE = 10  # a percentile is only meaningful if at least this many samples lie above it
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,13 +106,13 @@ class Rounds:
         return iter(self._rounds)
 
     def percentiles(self, fraction: float) -> list[float]:
-        """Return each round's percentile, or an empty list if any round is too short."""
+        """Return the given percentile for each round, or an empty list if any round has too few samples."""
         if not supports(min(map(len, self._rounds)), fraction):
             return []
         return [percentile(sorted(values), fraction) for values in self._rounds]
 
     def paired_with(self, other: Rounds, fraction: float) -> list[tuple[float, float]]:
-        """Pair each round's percentile with `other`'s. The list is empty if any round is too short."""
+        """Pair up both sides' percentiles by round. The list is empty if any round has too few samples."""
         return list(zip(self.percentiles(fraction), other.percentiles(fraction), strict=False))
 
     def all(self) -> array[int]:

@@ -149,7 +149,7 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure.engine.wall_clock": "tenure.engine._runtime.wall_clock",
 }
 
-# These were plain aliases in an earlier release, so `mock.patch` must keep working through them.
+# Split modules that `mock.patch` must still work on, because an earlier release made them plain aliases.
 PATCHABLE = {"tenure.coordinator.keyvalue"}
 
 # Maps each old module's exported names to their current names.

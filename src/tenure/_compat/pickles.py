@@ -1,4 +1,4 @@
-"""Keeps pickles readable for processes of earlier releases, which know only the old import paths."""
+"""Keeps pickles readable by earlier releases, which know only the old import paths."""
 
 from __future__ import annotations
 

@@ -40,7 +40,7 @@ class State:
 
     Attributes:
         now_ms: the time of the current write.
-        journal: recent changes to database 0, each paired with a flag that is true if it replaced the whole value.
+        journal: recent changes to database 0. A flag on each change says whether the whole value was replaced.
         forgotten: the cursor of the last change that was dropped from the journal.
     """
 

@@ -1,7 +1,7 @@
 """`Reopener`: reopens the member of an unshared store after a transient failure.
 
-A thread is started when the member fails, and exits once it has been reopened. Shared stores do not use this module:
-there, the process that runs the member handles reopening.
+When the member fails, a background thread reopens it and then exits. Shared stores do not use this module, because the
+process that runs their member handles reopening.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Reopener:
         engine._on_failure(lambda: self._start("tenure-reopen", self._run))
 
     def _stop(self) -> None:
-        """Stop reopening. Waits for any attempt in progress, so that the store also closes a newly opened member."""
+        """Stop reopening. Waits for any attempt in progress, which could otherwise leave a new member running."""
         self._stopped = True
         if self._here[0]:
             with self._busy:

@@ -88,7 +88,7 @@ class CacheLock:
                 acquisition = Acquisition(Terms(backend, self._name, self._timeout_s), Block(Entry(), reenters=False))
                 try:
                     acquisition.take(now_s() + wait_s)
-                except BaseException:  # if the lock were granted late, it would block others until it expired
+                except BaseException:  # abandon the request, or a late grant would block others until it expired
                     renewals().add(acquisition)
                     renewals().abandon(acquisition)
                     raise
@@ -108,7 +108,7 @@ class CacheLock:
             self._send(held.request(locks.GIVE_BACK))
 
     def extend(self, additional_time: float, replace_ttl: bool = False) -> bool:
-        """Extend the TTL, and return True. This has no effect on a lock without a `timeout`, which renews itself.
+        """Extend the TTL and return True. A lock without a `timeout` renews itself, and is not affected.
 
         Args:
             additional_time: seconds to add to the remaining TTL.

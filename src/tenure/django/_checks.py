@@ -81,7 +81,7 @@ def warnings_of(found: tuple[str, MemberArguments] | None, subject: str) -> list
 
 
 def check_store(**_: object) -> list[Any]:
-    """Check `TENURE_URL`, `TENURE_OPTIONS` and the environment variables. Skipped in tests, which ignore them."""
+    """Check `TENURE_URL`, `TENURE_OPTIONS` and the environment variables, unless the test sandbox is in use."""
     if stand_in.is_installed():
         return []
     if None in opened and is_testing():
@@ -119,7 +119,7 @@ def check_deployment(**_: object) -> list[Any]:
         with doubts.collected():
             local_member = member(project_value(), options())
             is_in_memory = isinstance(location_of(project_value()), MemoryUrl)
-    except (TenureError, ImportError, TypeError):  # `check_store` reports it
+    except (TenureError, ImportError, TypeError):  # reported by `check_store`
         return []
     if is_in_memory:
         message = "The store is memory://. Each process has separate locks, limits and sessions, all lost at exit."

@@ -16,8 +16,7 @@ MAY_STAY = ("runserver", "shell", "testserver")
 def is_short_command(command: list[str]) -> bool:
     """Whether `command` is one of Django's short-lived built-in commands, such as `migrate`.
 
-    Environment variables cannot tell us this, since deployments run such commands in the same environment as the
-    server.
+    Environment variables are no help here, since deployments run such commands in the server's environment.
     """
     built_in = (*management.find_commands(str(Path(management.__file__).parent)), *OF_CONTRIB, *OTHERS)
     if command == ["--version"] or {"-h", "--help"}.intersection(command):

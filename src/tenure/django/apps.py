@@ -61,7 +61,7 @@ class TenureConfig(AppConfig):
         checks.register(_checks.check_caches, "tenure")
         checks.register(_checks.check_deployment, "tenure", deploy=True)
         if self._role is Role.SERVER:
-            # Start the member without waiting for a request, since the rest of the group relies on it.
+            # The rest of the group relies on this member, so start it without waiting for a request.
             store_of(None)
         if self._role in (Role.SERVER, Role.TESTS):
             autodiscover_modules(SCHEDULES)

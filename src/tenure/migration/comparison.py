@@ -72,7 +72,7 @@ class Comparison:
         self._sweep: Iterator[None] | None = None
         self._sweep_at = 0.0
         self._changed: collections.OrderedDict[bytes, float] = collections.OrderedDict()  # key -> time, oldest first
-        # Reading a large key blocks the source, so these keys are not rechecked until the switchover.
+        # Reading a large key blocks the source, so large keys are not rechecked until the switchover.
         self._large: set[bytes] = set()
         self._postponed: set[bytes] = set()
 
@@ -99,7 +99,7 @@ class Comparison:
         """Record the keys that `commands` wrote, and any other changes in the target. Must be called frequently."""
         for command in commands:
             if command[0].upper() == b"SWAPDB":
-                self._replay.exact = False  # keys with running TTLs have moved, and may expire unnoticed
+                self._replay.exact = False  # keys with real TTLs changed database, and may expire unnoticed
             if (names := self._written.of(command)) is None:
                 self._void(f"a {command[0].decode(errors='replace')} command may have changed any key")
             else:
@@ -117,7 +117,7 @@ class Comparison:
         return names or []
 
     def _wait_for_member(self) -> None:
-        """Wait until the target member has applied our writes and sent their notifications, which can lag its reply."""
+        """Wait until the target has applied our writes and sent change notifications, which can trail the replies."""
         self._target.call(b"EXISTS", CHECKPOINT)
 
     def _touch(self, names: Iterable[bytes]) -> None:

@@ -80,7 +80,7 @@ class Connection:
             raise MigrationError(f"{self.name}: {error}") from error
         except (redis.RedisError, OSError) as error:
             raise Interrupted(f"{self.name}: {error}") from error
-        except (ValueError, TypeError) as error:  # their messages may quote a part of the password
+        except (ValueError, TypeError) as error:  # omit the error's text, which may quote part of the password
             raise MigrationError(f"{self.name} is not a valid URL like redis://USER:PASSWORD@HOST:PORT") from error
         self.socket: socket.socket = self._owner._sock
         self.socket.settimeout(REPLY_S)

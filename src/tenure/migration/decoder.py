@@ -143,7 +143,7 @@ def ziplist(data: bytes) -> list[bytes]:
 def read_zipmap(decoder: Decoder) -> Collection:
     """Read a small hash from before Redis 2.6. Values may be followed by padding."""
     inner = Decoder(io.BytesIO(decoder.string()).read)
-    inner.take(1)  # skip the field count: it is only valid below 254, so the loop looks for the end marker
+    inner.take(1)  # skip the field count, which is only valid below 254; rely on the end marker instead
 
     def size(first: int) -> int:
         if first == 0xFF:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from tenure.migration.parts import Address
     from tenure.migration.server import Server
 
-# How long before its expiry a TTL is held again. This is longer than an import waits for an unavailable server.
+# A TTL is held again this long before it expires. The margin exceeds the time an import waits for an offline server.
 MARGIN_MS = 120_000
 PERIOD_MS = 10_000  # keys due in the same period are held in one batch
 
@@ -33,7 +33,7 @@ class EarlyTtls:
     def __init__(self, target: Server) -> None:
         self._target = target
         self._held: set[Address] = set()
-        self._due: dict[int, set[Address]] = {}  # period -> released keys to hold when it starts
+        self._due: dict[int, set[Address]] = {}  # period -> keys to hold again when that period starts
         self._period_of: dict[Address, int] = {}
         self._periods: list[int] = []  # a heap of the keys of `_due`
 

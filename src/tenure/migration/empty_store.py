@@ -35,8 +35,8 @@ def found_empty(
     roster = Roster(cluster_uuid(cluster), tuple(sorted(voters)), base_index=INDEX, share=share)
     driver = Driver(KeyValueMachine(), LEVEL_BYTES)
     driver.jump(after + 1)
-    # Record the feature level now. A leader only recognizes a store as new if it is at version 0, so this store would
-    # otherwise have to wait out a trial period before using the latest features.
+    # Record the feature level now, or the store would have to wait out a trial period before using the latest
+    # features. A leader skips that period for new stores, but only recognizes them by their version being 0.
     driver.begin(KINDS)
     driver.record_level(KINDS)
     driver.apply(driver.take_entry())

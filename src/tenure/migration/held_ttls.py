@@ -49,7 +49,7 @@ def sets_field_ttls(command: Command) -> bool:
 
 
 def holding(command: Command, skew_ms: int) -> Command:
-    """Rewrite a replicated command to hold its expiry. Redis 7+ replicates all TTLs as millisecond timestamps.
+    """Rewrite a replicated command so that its TTL is held. Redis 7+ replicates TTLs as millisecond timestamps.
 
     Args:
         command: the command from the source.

@@ -43,7 +43,7 @@ def oversized(target: Server, commands: Iterable[Command]) -> ErrorReply | None:
 def write_in_parts(
     target: Server, database: int, key: bytes, value: Collection | Stream, expires_ms: int, *, replace: bool
 ) -> ErrorReply | None:
-    """Emulate RESTORE, and return its error or None. Safe to retry after an interruption."""
+    """Emulate RESTORE. Returns the error reply, or None on success. Safe to retry after an interruption."""
     temporary = in_same_slot(key) + b":tenure:partial"
     _, exists = target.run_once(database, [(b"DEL", temporary), (b"EXISTS", key)])
     if exists == 1 and not replace:
@@ -68,7 +68,7 @@ def in_same_slot(key: bytes) -> bytes:
         return key
     if key and b"}" not in key:
         return b"{%b}" % key
-    slot = binascii.crc_hqx(key, 0) % SLOTS  # the key cannot be a hash tag, so find a number in the same slot
+    slot = binascii.crc_hqx(key, 0) % SLOTS  # the key is unusable as a hash tag, so find a number with the same slot
     tag = next(number for number in itertools.count() if binascii.crc_hqx(b"%d" % number, 0) % SLOTS == slot)
     return b"{%d}%b" % (tag, key)
 

@@ -49,7 +49,7 @@ class LeftOut:
     def to_scan(self, counts: dict[int, int], *, source_has_groups: bool) -> dict[int, int]:
         """Filter a server's key counts down to the databases that must be scanned.
 
-        In a store with several groups, only database 0 can be scanned. Only `cached` writes to the others.
+        In a multi-group store, only database 0 can be scanned. The other databases hold only `cached` results.
         """
         self.databases |= {database: count for database, count in counts.items() if self._excludes(database)}
         return {
@@ -59,7 +59,7 @@ class LeftOut:
         }
 
     def admits(self, database: int, key: bytes, *, is_misplaced: bool = False) -> bool:
-        """Return whether a key should be copied, and record it as skipped if not.
+        """Return whether a key should be copied. Skipped keys are recorded.
 
         `is_misplaced` means that the key was found in a group that does not own its slot.
         """

@@ -32,7 +32,7 @@ FORMATS = (
 
 
 def format_of(head: bytes) -> str | None:
-    """Identify a file by its first bytes, and return a description with advice, or None."""
+    """Identify a file by its first bytes. Returns a description with advice, or None for an unknown format."""
     return next((text for pattern, text in FORMATS if re.match(pattern, head, re.DOTALL)), None)
 
 

@@ -1,7 +1,7 @@
 """`Replay`: applies the writes of a source to the target, each at most once.
 
 The checkpoint is the target's position in the source's replication stream. Each batch of writes is stored together with
-its checkpoint, in a transaction that uses WATCH on the previous one. After a lost reply or a crash, the checkpoint
+its checkpoint, in a transaction that WATCHes the checkpoint key. After a lost reply or a crash, the checkpoint
 therefore shows whether the batch took effect. A batch that is too large for the target is split in half. This may split
 one of the source's transactions, which is safe because no client uses the target yet.
 """
@@ -185,7 +185,7 @@ class Replay:
         connection = self._target.connection()
         while True:
             _, stored = connection.run([(b"WATCH", CHECKPOINT), (b"GET", CHECKPOINT)])
-            # An earlier attempt took effect, but we never saw its replies, so some commands may have failed.
+            # An earlier attempt took effect, but its replies were lost, so we cannot tell whether any command failed.
             if stored == reached.encode():
                 connection.run([(b"UNWATCH",)])
                 self.exact = False

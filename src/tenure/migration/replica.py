@@ -69,7 +69,7 @@ class Spool:
 
 
 class CommandParser:
-    """Splits a replication stream into commands. It resumes mid-command, so nothing is parsed twice."""
+    """Splits a replication stream into commands. Parsing can resume mid-command, so nothing is parsed twice."""
 
     def __init__(self, offset: int) -> None:
         self._offset = offset  # stream offset of the buffer's start
@@ -125,7 +125,7 @@ class Replica:
         self._resources.close()
 
     def stop_receiving(self) -> None:
-        """Make `commands` raise `Interrupted` once it has returned everything that has arrived."""
+        """Make `commands` raise `Interrupted` after returning the commands already received."""
         self._closing.set()
 
     def request(self, replication_id: str | None, offset: int) -> bool:
@@ -163,12 +163,12 @@ class Replica:
         return file
 
     def _write_dump(self, file: IO[bytes], progress: Progress) -> None:
-        """Copy the dump to `file`. Its header gives either its size or an end marker."""
+        """Copy the dump to `file`. A header line gives either the dump's size or its end marker."""
         header = self._line()
         if header.startswith(b"$EOF:"):
             progress.begin("receiving the dump")
             mark, tail = header[5:], b""
-            while tail != mark:  # nothing follows the mark before the first acknowledgement
+            while tail != mark:  # the source sends nothing after the mark until we acknowledge
                 data = tail + self._receive(CHUNK_BYTES)
                 file.write(data[: -len(mark)])
                 tail = data[-len(mark) :]

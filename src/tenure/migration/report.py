@@ -11,7 +11,7 @@ class MigrationError(Exception):
 
 
 class NothingFound(MigrationError):
-    """The source is empty. That usually means it is the wrong source, so the copy fails."""
+    """The source is empty. This is an error because it usually means that the wrong source was given."""
 
     def __init__(self, finding: str) -> None:
         super().__init__(f"{finding}. If the source is meant to be empty, add --allow-empty")

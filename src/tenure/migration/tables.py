@@ -270,7 +270,7 @@ class TableCopy:
                 self._progress.advance(len(page["Items"]))
 
     def _read(self, items: list[Item]) -> Sequence[object]:
-        """Read the target's version of each item in canonical form, or None if it is missing."""
+        """Read the target's version of each item, in canonical form. Missing items are returned as None."""
         keys, existing = list(map(self._key, items)), {}
         request = {self._name: {"Keys": keys, "ConsistentRead": True}}
         for _ in with_pauses():

@@ -1,6 +1,6 @@
 """`TargetWatch`: detects key changes in the target, using client-side caching invalidation messages.
 
-No client may write to the target of an import. If one does, a key that was compared already must be compared again.
+Clients must not write to the target of an import. If one does anyway, the changed keys must be compared again.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class TargetWatch:
         self._connection.close()
 
     def changed(self) -> list[bytes] | None:
-        """Return the keys changed since the last call, or None if any key may have changed."""
+        """Return the keys changed since the last call, or None if there is no way to tell which changed."""
         names: list[bytes] = []
         try:
             (reply,) = self._connection.run([(b"PING",)])

@@ -1,7 +1,7 @@
 """Detects a store in which `tenure import --follow` has started but not yet switched over.
 
-Such a store contains the import's checkpoint key. It may lack keys and writes, and some keys do not expire. Members
-import this module, so it must not depend on a Redis client.
+Such a store contains the import's checkpoint key. It may be missing data, and some of its keys do not expire. This
+module is also loaded by cluster members, so it must not depend on a Redis client.
 """
 
 from __future__ import annotations

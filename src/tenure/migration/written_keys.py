@@ -26,7 +26,7 @@ class WrittenKeys:
         self._positions[b"XGROUP"] = slice(2, 3)  # only its subcommands declare keys
 
     def of(self, command: Command) -> Command | None:
-        """Return the names of the command's keys, or None if it may have changed any key."""
+        """Return the command's keys, or None if the command can change arbitrary keys."""
         name = command[0].upper()
         if name not in self._positions:
             self._positions[name] = self._look_up(name)

@@ -66,7 +66,7 @@ def targets_of(chosen: argparse.Namespace) -> dict[str, int]:
 
 
 class Progress:
-    """Prints progress to standard error, updating a single line in place if that is a terminal."""
+    """Prints progress to standard error. On a terminal, a single line is updated in place."""
 
     def __init__(self, every_s: float) -> None:
         self.live = sys.stderr.isatty()

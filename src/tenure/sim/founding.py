@@ -203,7 +203,7 @@ class Rules:
     def founding_ask(self, state: State, me: Member, message: Message) -> State:
         """Handle a request for a founding vote.
 
-        A member with a log refuses. A blank candidate learns from that refusal that it has lost its disk.
+        A member that has a log refuses. The refusal tells a blank candidate that its own disk was lost.
         """
         at, from_ = message.to, message.from_
         if me.log is not None:

@@ -1,4 +1,7 @@
-"""One simulation scenario per grant hazard, designed to fail when that hazard's guard is missing."""
+"""One simulation scenario per read-grant hazard, designed to fail when the guard against that hazard is missing.
+
+Hazard ids such as H48 refer to docs/internals/lease-safety.md.
+"""
 
 from __future__ import annotations
 
@@ -134,7 +137,7 @@ GRANT_SCENARIOS: dict[str, Scenario] = {
     ),
 }
 
-# H48, which no guard covers: a hypervisor stops an isolated holder's clock while its process keeps running.
+# Hazard H48 has no guard: a hypervisor stops an isolated grant holder's clock while the process keeps running.
 FROZEN_HOLDER = replace(
     PROFILES["calm"],
     grants_wanted_ns=10 * S,

@@ -1,7 +1,7 @@
 """Builds the guard table, which shows that each guard (a safety mechanism) prevents the hazard it was designed for.
 
 Each hazard's scenario is run with and without its guard. For hazards that cannot be simulated, the table explains why
-and lists the tests that cover them instead.
+and lists the tests that cover them instead. Hazard ids such as H09 refer to docs/internals/lease-safety.md.
 
     rows = table()
     print(render(rows))
@@ -205,7 +205,7 @@ class Row:
 
 
 def first_seed(scenario: Scenario, name: str, *, invariants: bool) -> tuple[int, str]:
-    """Run seeds without the guard until one fails as expected. Returns the seed and the violation, or `(0, "")`."""
+    """Try seeds with the guard off. Returns the first expected failure as (seed, violation), or `(0, "")` if none."""
     for seed in range(1, scenario.seeds + 1):
         report = scenario.play(name, seed, guarded=False, invariants=invariants)
         for violation in report.violations:
@@ -217,7 +217,7 @@ def first_seed(scenario: Scenario, name: str, *, invariants: bool) -> tuple[int,
 
 
 def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
-    """Compute a hazard's row. For H09 and H48, which have no guard, only check that the failure is detected."""
+    """Compute a hazard's row. For a hazard with no guard (H09, H48), only check that the failure is detected."""
     begun = time.perf_counter()
     if name in HAZARDS:
         elsewhere = HAZARDS[name]

@@ -115,7 +115,7 @@ def is_value(value: object) -> bool:
 
 
 def complaint(operation: Operation) -> str | None:
-    """Return why the operation is invalid (see the module's docstring), or None."""
+    """Return why the operation is invalid, or None if it is valid. The module docstring gives the rules."""
     if not (type(operation.client) is str or is_integer(operation.client)):
         return "client must be a string or a 64-bit integer"
     if type(operation.key) is not str:
@@ -185,7 +185,7 @@ DECODER = json.JSONDecoder(parse_constant=reject_constant, object_pairs_hook=wit
 
 
 def parse_operation(line: str) -> Operation:
-    """Parse one line. Raises `HistoryError` if it is invalid, leaving the error's `path` and `line` unset."""
+    """Parse one line. An invalid line raises a `HistoryError` whose `path` and `line` are not set."""
     try:
         record = DECODER.decode(line)
     except RecursionError:

@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 __all__ = ["MAX_BYTES", "MAX_STEPS", "Report", "Verdict", "Violation", "check"]
 
 MAX_STEPS = 20_000_000
-"""The maximum number of search steps per key, beyond those needed for a single pass over its history."""
+"""The maximum number of search steps per key, not counting those needed for one pass over the key's history."""
 MAX_BYTES = 256 << 20
-"""The memory limit per key for visited configurations."""
+"""The per-key memory limit for remembering visited search states."""
 
 KINDS: Final = {"set": 0, "get": 1, "incr": 2, "cas": 3, "del": 4}
 STATUSES: Final = {"ok": 0, "fail": 1, "unknown": 2}
@@ -44,7 +44,7 @@ class Verdict(enum.Enum):
 class Violation:
     """Shows why a key's history is not linearizable: no valid order lets `stuck` take effect before it returned.
 
-    Other orders may fail earlier, but none gets past this operation.
+    Every order that the search tried failed at `stuck` or at an earlier operation.
     """
 
     key: str
@@ -125,7 +125,7 @@ class Interner:
         else:
             text = str(value)
             if text != value:
-                word = self.word(text)  # a large integer is the same value as its text
+                word = self.word(text)  # encode a large integer like its decimal string
             else:
                 word = len(self.texts) * 2 + 1
                 self.texts.append(text)
@@ -157,7 +157,7 @@ def check(history: Iterable[Operation], *, max_steps: int = MAX_STEPS, max_bytes
     """Check whether a history is linearizable, and return a `Report`.
 
     Args:
-        history: the operations that the clients have recorded.
+        history: the operations recorded by the clients.
         max_steps: the maximum number of search steps per key. A key that needs more is reported as undecided.
         max_bytes: the maximum search memory per key. A key that needs more is reported as undecided.
 

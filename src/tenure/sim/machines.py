@@ -65,7 +65,7 @@ Machine: TypeAlias = StateMachine  # the name used in the first release
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A comparable form of a `Refused` answer. Two are equal if their messages and details are."""
+    """A form of `Refused` that compares by message and details."""
 
     said: bytes
 
@@ -152,7 +152,7 @@ def state_of(value: object, depth: int = 0, other: Callable[[object], object] | 
 
 
 def can_be_asked(method: Any) -> bool:
-    """Whether `method` can be called without arguments. If not, it is an unrelated helper rather than a hook."""
+    """Whether `method` can be called without arguments. If not, it just happens to have the same name as a hook."""
     try:
         inspect.signature(method).bind()
     except (TypeError, ValueError):
@@ -310,7 +310,7 @@ class Bridge:
 
     def _dump(self, member: int) -> bytes:
         data = b"".join(len(piece).to_bytes(8, "little") + piece for piece in self.machines[member].snapshot())
-        # Prepend the index, because a restored member needs it and states at different indexes can be identical.
+        # Prepend the log index. A restored member needs it, and cannot infer it from the state.
         framed = self.applied[member].to_bytes(8, "little") + data
         self.stored[hashlib.sha256(framed).digest()] = self.digest(member)
         return framed

@@ -39,7 +39,7 @@ __all__ = [
 INVARIANTS: tuple[str, ...] = _INVARIANTS[1:]
 
 UNLIMITED = 15
-"""A budget that never runs out. It is not counted down, so it adds no states."""
+"""A budget that never runs out. It is never decremented, so it does not enlarge the state space."""
 
 
 @dataclass(frozen=True)
@@ -59,7 +59,7 @@ class World:
     writes: int = UNLIMITED
     restarts: int = 0
     transfers: int = 0
-    changes: int = 0  # membership changes, not counting leaving a joint configuration
+    changes: int = 0  # membership changes; leaving a joint configuration does not count as one
     change_kinds: tuple[str, ...] = ()
     step_downs: bool = False  # leaders may step down at any time, with or without releasing promises
     late: bool = False  # lease extensions may be published some time after they are computed
@@ -79,7 +79,7 @@ class World:
 class Gap:
     """Describes the effect of disabling one guard.
 
-    `world` names the world to search, and `breaks` is the invariant expected to fail there, or None if all should hold.
+    `world` names the world to search. `breaks` is the invariant expected to fail there; None means all should hold.
     """
 
     hazard: str

@@ -1,4 +1,4 @@
-"""Formats traces of the lease model: each step as a sentence, followed by the members that it changed.
+"""Formats traces of the lease model. Each step becomes a sentence, followed by the changed members' new states.
 
 Members are named A to D. A log entry is shown as its term. A membership change also shows the resulting configuration,
 `{voters}|{outgoing voters}`.

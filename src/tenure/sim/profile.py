@@ -61,12 +61,12 @@ class Profile:
     members: int = 3
     # Whether to use tenure's production rules for creating and rejoining a group, instead of those of etcd/raft.
     founding: bool = False
-    first_start_max_ns: int = 0  # each member's first start is delayed by a random time up to this
+    first_start_max_ns: int = 0  # the maximum random delay before each member's first start
     spares: int = 0  # extra nodes that a membership change can add to the group
     joint_percent: int = 50  # share of membership changes that use a joint configuration
     least_voters: int = 1
     clients: int = 8
-    # How many of the clients only do lease reads. Each keeps using the same member for as long as it responds.
+    # How many of the clients only do lease reads. Each sticks with one member until that member stops responding.
     readers: int = 3
     keys: int = 3  # keys in use at a time; all clients move to fresh keys every `epoch_operations` operations
     epoch_operations: int = 600
@@ -88,7 +88,7 @@ class Profile:
     # The maximum clock rate error that leases tolerate, as a fraction (r in the lease formulas).
     rate_numerator: int = 1
     rate_denominator: int = 8
-    granularity_ns: int = 1 * US  # the clock granularity g
+    granularity_ns: int = 1 * US  # the clock granularity (g in the lease formulas)
     max_inflight_messages: int = 64
 
     # network between members
@@ -107,7 +107,7 @@ class Profile:
     sync_max_ns: int = 400 * US
     slow_sync_min_ns: int = 20 * MS
     slow_sync_max_ns: int = 300 * MS
-    stall_limit_ns: int = 1 * S  # a leader steps down if a write to its disk takes longer
+    stall_limit_ns: int = 1 * S  # a leader steps down if a disk write takes longer than this
     snapshot_every: int = 0  # number of applied entries between snapshots; 0 disables snapshots
     snapshot_trailing: int = 40  # number of entries before a snapshot that are kept in the log
     snapshot_transfer_min_ns: int = 1 * MS  # time to transfer a snapshot's file to a lagging member
@@ -136,7 +136,7 @@ class Profile:
     stray_percent: int = 20  # share of operations sent to a random member instead of the last known leader
     read_stall_ppm: int = 5_000  # share of lease reads that stall between checking the lease and reading the data
     read_stall_max_ns: int = 200 * MS
-    check_cache_ns: int = 2 * S  # how long a reader reuses a lease check when guard H11 is off
+    check_cache_ns: int = 2 * S  # how long a reader reuses a lease check when the guard against reuse (H11) is off
 
     # clocks
     clock_offset_max_ns: int = 1_000 * S
@@ -160,7 +160,7 @@ class Profile:
     clock_jump_every_ns: int = 0  # forward jumps
     change_every_ns: int = 0  # membership changes
     wipe_every_ns: int = 0  # a voter loses its disk, if the group can tolerate that (requires `founding`)
-    # These two faults copy a member's directory and restart the member from the copy. They are only ever scripted.
+    # These two faults copy a member's directory and restart the member from the copy. Only scripted runs use them.
     copy_every_ns: int = 0
     put_back_every_ns: int = 0
     replace_every_ns: int = 0  # an operator replaces a voter that lost its disk with a spare
@@ -173,16 +173,16 @@ class Profile:
     pause_max_ns: int = 2 * S
     down_min_ns: int = 20 * MS
     down_max_ns: int = 2 * S
-    leader_bias_percent: int = 50  # share of faults that target the leader or, if negative, avoid it
+    leader_bias_percent: int = 50  # share of faults aimed at the leader; a negative value aims them at other members
     one_way_percent: int = 40  # share of partitions that block only one direction
     isolate_percent: int = 60  # share of partitions that isolate a member rather than cut a single link
     companion_percent: int = 0  # share of partitions that cut off a pair of members from the rest
-    # The share of pauses in which the member is also cut off shortly after it pauses, so it wakes up to stale messages.
+    # The share of pauses that are soon followed by a partition, so that the paused member wakes up to stale messages.
     pause_isolates_percent: int = 0
     freeze_isolates: bool = False  # a member is also isolated while its clock is stopped
     transfer_cut_percent: int = 0  # share of leadership transfers during which the target becomes unreachable
-    # A clock jump must fit in the part of the lease's safety margin that clock drift does not use up. That part is D (1
-    # - (1-r)(1+x) / ((1+r)(1-x))), where x is the actual rate error.
+    # A clock jump must fit within the lease's safety margin after allowing for drift. The remaining margin is
+    # D (1 - (1-r)(1+x) / ((1+r)(1-x))), where x is the actual rate error.
     clock_jump_max_ns: int = 0
     clock_jump_leader_max_ns: int = 5 * S  # a leader's clock may jump by any amount
     late_extension_max_ns: int = 1 * S
@@ -360,9 +360,9 @@ _SWARM = Profile(
     snapshot_every=300,
     retry_percent=30,
 )
-# The leader is cut off together with one other member (its companion), which keeps sending it reads. With leases and
-# check-quorum off, the old leader stays in its role long after a successor is elected. Membership changes are enabled,
-# so that the companion can be any kind of member.
+# The leader is cut off together with one other member, the "companion", which keeps forwarding reads to the leader.
+# With leases and check-quorum off, the old leader stays in its role long after a successor is elected. Membership
+# changes are enabled, so that the companion can be any kind of member.
 _COMPANIONS = Profile(
     members=4,
     spares=1,
@@ -405,7 +405,7 @@ def with_grants(profile: Profile, wanted_ns: int = 10 * S) -> Profile:
         grants_wanted_ns=wanted_ns,
         clients=profile.clients + 2 * members,
         readers=profile.readers + 2 * members,
-        # Slow down the writers, because a register can only be read under a grant between writes.
+        # Slow down the writers, because a follower can only use its grant to read a key in the gaps between writes.
         writer_think_max_ns=5 * profile.writer_think_max_ns,
         clock_jump_max_ns=min(profile.clock_jump_max_ns, 50 * MS),
         clock_jump_leader_max_ns=0,

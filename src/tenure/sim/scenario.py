@@ -28,9 +28,8 @@ UNSAFE_LEASE = (TWO, COMMIT, BEHIND)
 class Scenario:
     """A simulation that demonstrates a hazard by failing when the guard against that hazard is disabled.
 
-    Without the guard, one of the invariants in `breaks` must fail. `seeds` is the maximum number of runs this may take.
-    If `history` is true, the client history must also be non-linearizable. If `breaks` is empty, that is the only
-    expected symptom.
+    Without the guard, one of the invariants in `breaks` must fail within `seeds` runs. If `history` is true, the client
+    history must also be non-linearizable. If `breaks` is empty, only the history check is expected to fail.
 
     If the guard is a setting rather than code, `without` is the profile to use for unguarded runs. If `faults` is
     given, those faults are injected instead of random ones.

@@ -3,7 +3,7 @@
 Each scenario is named after its hazard. Its profile disables the Raft features that would mask the missing guard:
 check-quorum, which makes followers refuse to vote while they hear from a leader, and pre-vote, which keeps an isolated
 member from campaigning. Lease safety does not depend on either feature. Every scenario here disables just one guard, so
-none of them sets `Scenario.partners`.
+none of them sets `Scenario.partners`. Hazard ids such as H09 refer to docs/internals/lease-safety.md.
 """
 
 from __future__ import annotations
@@ -496,8 +496,8 @@ SCENARIOS |= {
             retry_percent=100,
             max_attempts=20,
             think_max_ns=100 * MS,
-            # Writers pause for a long time, because once a client writes again, the store rejects delayed copies of its
-            # previous write.
+            # Pause between writes so that delayed duplicates can arrive. After the client's next write, the store would
+            # simply reject them.
             writer_think_max_ns=600 * MS,
         ),
         breaks=(),
@@ -506,8 +506,8 @@ SCENARIOS |= {
 }
 SCENARIOS |= GRANT_SCENARIOS
 
-# H09, which no guard covers: a hypervisor stops an isolated leader's clock while its process keeps running. The checker
-# must report the stale read, which shows that it works.
+# Hazard H09 has no guard: a hypervisor stops an isolated leader's clock while the process keeps running. This scenario
+# verifies that the checker reports the resulting stale read.
 FROZEN_LEADER = dataclasses.replace(
     _OPEN,
     partition_every_ns=0,

@@ -141,7 +141,7 @@ class Fault:
 
 @dataclass(frozen=True, kw_only=True)
 class Call:
-    """A client request. `id` identifies it and seeds its random choices. `ABSENT` represents a missing value."""
+    """A client request. `id` also seeds the request's random choices. `ABSENT` represents a missing value."""
 
     id: int
     client: int

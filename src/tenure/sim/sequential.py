@@ -5,7 +5,7 @@ state, and a step function that maps a state and a request to the next state and
 
 It uses Wing and Gong's algorithm, with Lowe's memoization of visited states. The search builds a sequential order one
 operation at a time. An operation can come next if it was called before any remaining operation returned, and the model
-produces its recorded result. If the log order is known, it is tried first, which only affects the search's speed.
+produces its recorded result. If the log order is known, the search tries it first. That affects only the running time.
 
 A client that pipelines requests expects them to take effect in the order sent, although their intervals overlap.
 `Asked.turn` records that order.
@@ -42,9 +42,10 @@ class SequentialModel(Protocol):
 class Asked:
     """One operation. If `ret_ns` is None, its outcome is unknown and `answer` is ignored.
 
-    `place` is a sort key that determines which order the search tries first. `turn`, if set, is the request's sequence
-    number within its client. A request cannot take effect before an answered request from the same client with a lower
-    `turn`, so a read never sees the effect of a later request on its own connection.
+    When several operations could come next, the search tries the one with the lowest `place` first.
+
+    `turn`, if set, numbers a client's requests in the order sent. A request must take effect after that client's
+    earlier answered requests, so a read never sees the effect of a later request on its own connection.
     """
 
     client: int
@@ -100,7 +101,7 @@ class Search:
             (operation.ret_ns, 1, index) for index, operation in enumerate(operations) if operation.ret_ns is not None
         ]
         events.sort()
-        # Node `index` is that operation's call, node `size + index` is its return, and the last node is the head.
+        # Operation i has its call at node i and its return at node `size + i`. The last node is the list's head.
         self.head = 2 * size
         self.after = [self.head] * (2 * size + 1)
         self.before = [self.head] * (2 * size + 1)
@@ -115,7 +116,7 @@ class Search:
         self.earlier = self.earlier_requests()
 
     def earlier_requests(self) -> list[int]:
-        """For each operation, find the index of its client's previous answered one, or `len(operations)` if none."""
+        """Map each operation to the index of the same client's previous answered request, or to `len(operations)`."""
         size = len(self.operations)
         earlier = [size] * size
         last: dict[int, int] = {}

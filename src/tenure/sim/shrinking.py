@@ -8,8 +8,8 @@ The method is delta debugging (Zeller and Hildebrandt, 2002) over the recorded s
 and keep the smaller schedule if it still fails in the same way. That means breaking the same invariant, exceeding the
 same liveness limit, or again producing a non-linearizable history. The lease safety invariants all count as one.
 
-If the original run only fails because guards are off, each smaller schedule must also pass with the guards on.
-Otherwise, client calls are never removed from a liveness failure, since a run without calls trivially makes no
+If the original run only fails because guards are off, each smaller schedule must also pass with the guards on. If a
+liveness failure occurs even with the guards on, its client calls are kept, since a run without calls trivially makes no
 progress. Every candidate is replayed, so the result is guaranteed to fail.
 """
 
@@ -87,7 +87,7 @@ def minimize(parts: Sequence[T], fails: Callable[[list[T]], bool]) -> list[T]:
 
 
 class Exhausted(Exception):
-    """The search is out of runs or out of time. The smallest schedule so far is the result."""
+    """The search reached its run limit or time limit. The result is the smallest schedule found so far."""
 
 
 @dataclass
@@ -122,7 +122,7 @@ class Shrinking:
         if failure != self.wanted:
             if self.wanted != UNDECIDED or failure != UNEXPLAINED:
                 return False
-            self.wanted = failure  # the smaller history let the checker finish
+            self.wanted = failure  # the history is now small enough for the checker to reach a verdict
         if self.guarded and signature(Simulation.replay(dataclasses.replace(schedule, guards_off=())).run()):
             return False
         self.smallest = cut(schedule, report)
@@ -139,13 +139,13 @@ class Shrinking:
             def fails(parts: list[Fault | Call | Fate], name: str = name) -> bool:
                 return self.attempt(dataclasses.replace(self.smallest, **{name: tuple(parts)}))  # type: ignore[arg-type]
 
-            # A failing attempt may end earlier, so the remaining decisions are collected again each time.
+            # Read from `self.smallest` each time, since earlier attempts may have truncated the schedule.
             minimize(getattr(self.smallest, name), fails)
 
     def ordinary(self) -> None:
         """Reset profile fields to their defaults as long as the run still fails.
 
-        The fields that a replay ignores are tried first, all together.
+        The first attempt resets all fields that have no effect on a replay. The others are then tried one by one.
         """
         usual = Profile()
         differ = [

@@ -197,9 +197,10 @@ class SimulationReport:
 class Simulation:
     """One simulated cluster. The same seed, profile and guards give the same run.
 
-    `guards_off` names safety mechanisms to disable, such as "H12". They can only be disabled in the simulator. With
-    `invariants=False`, only the client history is checked, so the run continues past any invariant violation but is
-    otherwise identical. `trace=True` keeps the last few thousand events as text.
+    `guards_off` names safety mechanisms to disable, by hazard id, such as "H12" (see docs/internals/lease-safety.md).
+    They can only be disabled in the simulator. With `invariants=False`, only the client history is checked, so the run
+    continues past any invariant violation but is otherwise identical. `trace=True` keeps the last few thousand events
+    as text.
     """
 
     def __init__(

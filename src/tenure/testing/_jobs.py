@@ -44,14 +44,14 @@ class Declared:
         return self.takes_part and not (self.loop is not None and self.loop.is_closed())
 
     def needs_callers_loop(self) -> bool:
-        """Whether the job runs on the calling thread's event loop, so that blocking on it would deadlock."""
+        """Whether the job runs on the calling thread's event loop. If so, a blocking wait for the job deadlocks."""
         return self.loop is not None and self.loop is asyncio._get_running_loop()
 
 
 class DrivenScheduler(Scheduler):
     """Runs schedules on demand.
 
-    Declaring a name again replaces the earlier schedule, because each test may restart the application.
+    A new schedule replaces any earlier one with the same name, because each test may restart the application.
     """
 
     def __init__(self, backend: Backend) -> None:
@@ -78,7 +78,7 @@ class DrivenScheduler(Scheduler):
             job.takes_part = False
 
     def end_test(self) -> None:
-        """Stop the schedules that the test has declared."""
+        """Stop the schedules that the test declared."""
         self.is_in_test = False
         for job in self.declared.values():
             job.takes_part &= job.is_lasting

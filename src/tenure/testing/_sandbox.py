@@ -69,7 +69,7 @@ class Sandbox:
         return datetime.fromtimestamp(clock.wall_ms() / 1000, UTC)
 
     def reset(self) -> None:
-        """Delete all keys and locks, and undo a test's other changes. The fixtures call this before each test."""
+        """Delete all keys and locks, and undo any other changes a test made. Fixtures call this before each test."""
         backend = self._backend
         self._scheduler.end_test()
         backend.outages = clock.shift_ms = 0
@@ -84,7 +84,7 @@ class Sandbox:
             if commands.outcome(backend.send(encode([b"DBSIZE"], database), None)):
                 backend.send(encode([b"FLUSHDB"], database), None)
         keys = [key for key, _ in ReadView(reads.newest_state(backend, None)).items(b"", None)]
-        if keys:  # delete instead of flushing, which would end the application's watches
+        if keys:  # a flush would end the application's watches, so delete the keys instead
             backend.send(commands.delete(keys), None)
         for feed, first in self._first_states.items():
             # A field without a default keeps its value when its key is deleted, so it must be reset explicitly.

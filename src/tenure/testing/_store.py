@@ -45,7 +45,7 @@ class SandboxServices(Services):
 
 
 class SandboxStore(WithoutMember):
-    """A store that ignores `close`, because the next test still needs it after the application shuts down."""
+    """A store that ignores `close`, so that an application's shutdown code cannot break the next test."""
 
     _background: SandboxServices
     _no_member = NO_MEMBER

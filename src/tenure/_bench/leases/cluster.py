@@ -43,7 +43,7 @@ class Served(Protocol):
 
 
 def lacking_extra(call: str) -> str | None:
-    """Return an installation hint for one of `CALLS`, or None if nothing is missing."""
+    """Return a hint on installing the packages that `call` needs, or None if they are installed."""
     extra, packages = EXTRAS.get(call, ("", ""))
     if all(map(find_spec, packages.split())):
         return None
@@ -107,7 +107,7 @@ class Cluster:
             self.exchanges[GET_ITEM] = clients.prepared_get_item(self.leader.call("serve_dynamodb"))
 
     def await_leader(self) -> None:
-        """Wait until member 1 leads, asking any other leader to transfer leadership."""
+        """Wait until member 1 is the leader. If another member is elected, ask it to hand over."""
 
         def leads() -> object:
             for follower in self.followers:

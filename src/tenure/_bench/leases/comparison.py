@@ -34,8 +34,8 @@ ONE_CALLER = Load("one caller")
 MANY_CALLERS = Load("64 callers", callers=64, rate=1000)
 BESIDE_WRITERS = MANY_CALLERS._replace(name="beside writers", has_writers=True)
 WRITERS = Load("writers", callers=16, rate=500)
-# Many callers are measured at every delay with writers, but at only one delay without. That is enough to show how much
-# the writers slow down reads.
+# `MANY_CALLERS` is only a baseline that shows how much the writers in `BESIDE_WRITERS` slow down reads, so one delay
+# is enough.
 DELAYS_OF = {ONE_CALLER: DELAYS_MS, MANY_CALLERS: (1,), BESIDE_WRITERS: DELAYS_MS}
 ROUNDS_LIMIT_S = 150.0  # a slow machine gets fewer rounds
 # The number of times that the relay's round-trip time is sampled after each single-caller row.

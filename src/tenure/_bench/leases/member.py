@@ -151,7 +151,7 @@ class Member:
         return timed([partial(self.store.get, KEY)] * load.callers, load, seconds)
 
     def time_nothing(self, load: Load, seconds: float) -> array[int]:
-        """Like `time_get`, for an empty function."""
+        """Like `time_get`, but time an empty function."""
         return timed([nothing] * load.callers, load, seconds)
 
     def start_reading(self) -> None:

@@ -114,7 +114,7 @@ def draw_panel(axes: Any, rows: Sequence[Row], band: float) -> None:
 
 
 def write_timeline(timeline: Timeline, path: Path) -> None:
-    """Draw a lane each for the leader's reads, its lease, and the group's writes."""
+    """Draw a timeline with three rows: the leader's reads, its lease, and the group's writes."""
     events, stale, ms = timeline.events_ms, timeline.stale_reads, timeline.ms
     figure = titled(
         4.8,

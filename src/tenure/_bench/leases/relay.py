@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 __all__ = ["HOST", "Relay", "without_nagle"]
 
 HOST = "127.0.0.1"
-POLL_S = 0.01  # how soon the thread notices a call of `cut` or `close`
+POLL_S = 0.01  # how soon the thread notices a call to `cut` or `close`
 CHUNK_BYTES = 1 << 16
 
 
@@ -42,7 +42,7 @@ class Direction:
 
 
 class Relay:
-    """Listens on one port for each *route*, and forwards its connections to that route's target."""
+    """Forwards connections. Each *route* pairs a listening port with a target port."""
 
     def __init__(self, targets: Sequence[int]) -> None:
         """Start a route for each port in `targets`. Routes are numbered in that order."""
@@ -90,7 +90,7 @@ class Relay:
         client, _ = listener.accept()
         try:
             server = socket.create_connection((HOST, self._targets[route]))
-        except OSError:  # the target has not started yet; its peer will retry
+        except OSError:  # the target has not started yet; the client will retry
             client.close()
             return
         self._directions[client] = Direction(route, without_nagle(server))

@@ -72,7 +72,7 @@ class Row:
 
     @property
     def medians_ns(self) -> tuple[float, float]:
-        """The p50 latencies of lease reads and ReadIndex reads, from the round in which their ratio is the median."""
+        """The p50 latencies of lease reads and ReadIndex reads, taken from the round with the median ratio."""
         return median_round(zip(self.lease.medians_ns, self.read_index.medians_ns, strict=True))
 
     @property

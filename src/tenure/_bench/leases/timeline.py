@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 __all__ = ["DELAY_MS", "Timeline", "record"]
 
 DELAY_MS = 1
-MARGIN_S = 0.3  # how long each phase continues after the event that it waits for
+MARGIN_S = 0.3  # how long to keep recording after each awaited event
 ATTEMPTS = 5
 
 
@@ -61,7 +61,7 @@ class Timeline:
 
     @property
     def events_ms(self) -> dict[str, float]:
-        """The time of each event, in milliseconds after the cut. The last lease read is timed by when it began."""
+        """The time of each event, in milliseconds after the cut. For the last lease read, its start time is used."""
         first_write = next(write for write in self.writes if write.term > self.term)
         expiry_ns = max(read.lease_expiry_ns for read in self.reads if read.ended_ns < self.reconnected_ns)
         return {
@@ -89,7 +89,7 @@ def record(cluster: Cluster) -> Timeline:
     cluster.set_delay(DELAY_MS)
     for _ in range(ATTEMPTS):
         timeline, has_led = attempt(cluster)
-        # This is only false if the machine stalled for a whole lease period, in which case we try again.
+        # An attempt is only unusable if the machine stalled for a whole lease period. In that case, try again.
         if has_led and timeline.lease_reads:
             return timeline
         if timeline.stale_reads:

@@ -38,8 +38,8 @@ class Command(BaseCommand):
     def _declare(self) -> None:
         member = group_member(project_value(), options()) if None not in opened and is_command() else None
         if member and (empty := empty_member(*member)):
-            empty.await_server(self._echo)  # commands never start a member that has no data
-        store_of(None)  # declaring schedules would not open the store
+            empty.await_server(self._echo)  # management commands never start a member that has no data
+        store_of(None)  # open the store explicitly, since declaring schedules does not
         autodiscover_modules(SCHEDULES)
 
     def _echo(self, line: str) -> None:
