@@ -1,7 +1,7 @@
 """Warns about likely mistakes in a configuration that still works.
 
-Warnings are logged unless the caller collects them, as the Django checks do. They never include values, since any value
-could be a secret.
+Warnings are logged unless the caller collects them, as tenure's Django checks do. A warning never includes a value,
+since any value could be a secret.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ collector: ContextVar[list[str] | None] = ContextVar("collector", default=None)
 
 
 def report(message: str, level: int = logging.WARNING) -> None:
-    """Log a message, or append it to the list if called inside a `collected()` block."""
+    """Log a message. Inside a `collected()` block, append it to that block's list instead."""
     if (messages := collector.get()) is None:
         logger.log(level, "%s", message)
     elif message not in messages:

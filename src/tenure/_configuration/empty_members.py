@@ -1,12 +1,12 @@
-"""Prevents CLI commands from starting a member of a multi-member group with an empty data directory.
+"""Prevents CLI commands from starting a member that has peers but an empty data directory.
 
-Commands are often run with a server's environment variables but without its data volume. The leader would conclude that
-the member had lost its disk, accept the empty one as its replacement, and then reject the real one.
+Commands are often run with a server's environment variables but without its data volume. If such a command started the
+member, the leader would assume a lost disk, accept the empty member as a replacement, and then reject the real one.
 
-However, `tenure run-schedules` may be one of a new group's first members, so it starts its member if no peer reports an
-existing group. Since the peers might just be down, this start is *tentative*: a marker file says that the directory
-still counts as empty, and the member is closed if it finds an existing group. The marker is removed once the group is
-founded or a server opens the directory.
+However, `tenure run-schedules` may host one of a new group's first members, so it does start the member if no peer
+reports an existing group. Since the peers might just be down, this start is *tentative*: a marker file says that the
+directory still counts as empty, and the member is closed if an existing group turns up. The marker is removed once the
+new group has formed or a server opens the directory.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ START_HELP = (
 SERVER_S = 60.0  # how long to wait for a concurrently starting server to open the directory
 POLL_S = 0.05
 TENTATIVE = "tentative"
-TOO_LATE = {"lost_disk", "copied", "outside", "removed"}  # notices that mean that the group already exists
+TOO_LATE = {"lost_disk", "copied", "outside", "removed"}  # these notices mean the group already exists
 
 
 class EmptyMember(NamedTuple):
@@ -75,7 +75,7 @@ class EmptyMember(NamedTuple):
 
 
 def group_member(value: Value | None, options: Mapping[str, Any]) -> tuple[str, MemberArguments] | None:
-    """Return the directory and arguments that `tenure.open` would use, or None unless the member has peers."""
+    """Return the directory and arguments that `tenure.open` would use. None if there is no local member with peers."""
     with doubts.collected():  # discard the warnings, which `tenure.open` will log
         if not isinstance(location := location_of(value), Directory | SettingsFile):
             return None
@@ -96,7 +96,7 @@ class Guard:
     """Decides whether a module imported by `tenure run-schedules` may start an empty member.
 
     Attributes:
-        refusal: the reason why the guard closed a store, if it did.
+        refusal: why the guard closed a store, or None if it has not closed one.
     """
 
     remedy = "If the member has lost its disk, or is new, pass --start-member"
@@ -106,7 +106,7 @@ class Guard:
         self.refusal: InvalidArgument | None = None
 
     def start(self, member: EmptyMember, arguments: MemberArguments, start: Callable[[], S]) -> S:
-        """Call `start` and return its store, if a server has started the member or the group may be new."""
+        """Open the store with `start`. If the group already exists, first wait for a server to start the member."""
         from tenure.engine._probe import Probe
 
         with contextlib.ExitStack() as stack:
@@ -127,11 +127,11 @@ class Guard:
         mark = Path(member.directory, TENTATIVE)
         with probe, contextlib.suppress(Closed):
             while mark.exists():
-                # Probe before reading the status: if this member helped found the group, its term is nonzero by then.
+                # Probe first, so that a member that helped create the group already has a nonzero term in `status`.
                 sees_group = probe.sees_group()
                 with contextlib.suppress(Timeout):  # another process is taking over the member
                     status = store.engine.status()
-                    # Check the id too, because a replacement can finish before its notice is seen.
+                    # Check the id too, because the member can be replaced before this loop sees a notice.
                     is_replacing = status.member_id != member.id
                     is_late = is_replacing or (sees_group and not status.term)
                     if is_late or TOO_LATE.intersection(notice.code for notice in status.notices):

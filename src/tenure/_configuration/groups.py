@@ -26,7 +26,7 @@ class Layout:
         store: the name of the whole store.
         share: this member's group.
         members: each group's members, by id.
-        cluster: the name of this member's cluster, or the UUID that `tenure recover` gave it.
+        cluster: the name of this member's cluster, or the cluster UUID assigned by `tenure recover`.
     """
 
     store: str

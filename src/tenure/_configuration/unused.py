@@ -41,7 +41,7 @@ def note_use(names: Iterable[str]) -> None:
 
 
 def report_ignored(names: Iterable[str], why: str) -> None:
-    """Warn that these variables are ignored, if any of them are set."""
+    """Warn that these variables are ignored. Skips any that are unset."""
     if ignored := [full_name(name) for name in names if variable(name)]:
         report(f"{', '.join(ignored)} {'is' if len(ignored) == 1 else 'are'} ignored, since {why}")
 

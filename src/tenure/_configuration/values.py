@@ -1,7 +1,7 @@
 """Parses the first argument of `tenure.open` into a store location. Parsing a URL loads no compiled code.
 
 Earlier releases treated any string as a directory. A value passed by the program is therefore still a directory unless
-it is clearly something else. If a directory of that name holds a member's data, it is always used. `TENURE_URL` is
+it is clearly something else. An existing directory with a member's data always wins, whatever its name. `TENURE_URL` is
 checked more strictly, because a typo there must not silently create an empty store.
 """
 
@@ -62,9 +62,9 @@ JOINED_URL = "is a URL, but the program has joined it to a folder path: pass the
 class Directory:
     """A member's data directory.
 
-    A program may open several, so environment variables apply only to the directory named in `TENURE_URL`.
-    `is_respelled` is true if the program refers to that directory by a different path. Release 01a181e4 ignored the
-    variables in that case, so the directory may hold a store that was created without them.
+    A program may open several directories, so environment variables apply only to the one named in `TENURE_URL`.
+    `is_respelled` is true if the program refers to that directory by a different path. The older release `01a181e4`
+    ignored the variables in that case, so the directory may hold a store that was created without them.
     """
 
     name: str
@@ -73,7 +73,7 @@ class Directory:
 
 
 class AnchoredPath(str):
-    """Marks a path as `TENURE_URL` resolved against a project folder, so it is recognised in any working directory."""
+    """`TENURE_URL` resolved against a project folder. The type makes the path recognisable in any working directory."""
 
     __slots__ = ()
 

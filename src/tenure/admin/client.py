@@ -37,7 +37,7 @@ def ask_status(
         address: the endpoint, as "host:port".
         timeout: seconds to wait for the connection, and for each part of the response.
         tls: an HTTPS context from `client_tls`, or None for plain HTTP.
-        token: the admin token. With it, each problem in the status also names the key that it concerns.
+        token: the admin token. If given, each problem in the status also names the affected key.
 
     Raises:
         ConnectionError: the connection failed.
@@ -74,7 +74,7 @@ def exchange(
     """Send one request, and return the HTTP status and the decoded JSON object. Uses HTTPS if `tls` is given.
 
     Raises:
-        ConnectionError: the connection failed, and the request has not changed anything.
+        ConnectionError: the connection failed, and the request changed nothing.
         Timeout: the request timed out without changing anything.
         OutcomeUnknown: the request may have changed something, but no usable reply arrived.
         ProtocolError: the server is not a tenure member.
@@ -203,7 +203,7 @@ class AdminClient:
                 return checked_answer(address, status, answer)
             except NotLeader as error:
                 leader = error.details.get("admin")
-                # The member that redirected us must not become the leader, so pass on the target that it suggested.
+                # The member that redirected us wants to avoid becoming leader, so pass on its suggested target.
                 if request is not None and "target" in error.details:
                     request = {**request, "target": error.details["target"]}
                 if not isinstance(leader, str):

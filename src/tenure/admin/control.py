@@ -121,7 +121,7 @@ class MemberControl:
             raise InvalidArgument(
                 "spread: must be true or false, and cannot be true if a target is specified", field="spread"
             )
-        if self._host is None and spread:  # a single group has nothing to spread
+        if self._host is None and spread:  # leadership cannot be spread with only one group
             if (leader := self._engine.leader) is None:
                 raise NotLeader("no leader is known")
             return {"leader": leader}
@@ -170,7 +170,7 @@ class MemberControl:
     def addresses(self) -> dict[str, dict[str, Any]]:
         """Return the `members` field of a report, which maps each id to the member's addresses and voter status.
 
-        If a member has rejoined under a new id, its entry also has `settings_id`, its original id in the settings.
+        The entry of a member that rejoined under a new id also has `settings_id`: the original id in the settings.
         """
         admins, membership = self.admins, self._engine.configuration()
         by_id: dict[str, dict[str, Any]] = {}

@@ -23,6 +23,6 @@ def disk_usage(directory: str) -> dict[str, int]:
 def size_of(directory: str, pattern: str) -> int:
     total = 0
     for file in Path(directory).glob(pattern):
-        with contextlib.suppress(FileNotFoundError):  # the member has just deleted it
+        with contextlib.suppress(FileNotFoundError):  # the member just deleted the file
             total += file.stat().st_size
     return total

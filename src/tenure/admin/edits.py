@@ -1,7 +1,7 @@
 """The admin page's write actions: toggling a flag, editing a setting, requesting a run and revoking a lock.
 
-An action never overwrites data that has changed since the page listed it. Each is logged with the client's address, but
-without values that could be secret. All functions are thread-safe.
+An action never overwrites data that has changed since the page listed it. Actions are logged with the client's address,
+but without values that could be secret. All functions are thread-safe.
 """
 
 from __future__ import annotations

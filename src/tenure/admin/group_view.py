@@ -30,7 +30,7 @@ REUSE_S = 0.5  # how long a report is cached for all viewers
 WAIT_S = 0.8
 TIMEOUT_S = 2.0
 STALE_S = 5.0
-SUCCESSIONS = ("leader_lost", "handed_over")  # lapse causes that are recorded by the new leader
+SUCCESSIONS = ("leader_lost", "handed_over")  # the new leader records lease lapses with these causes
 WITH_NAMES = ("problems", "schedules")
 NO_ADDRESS = "Its admin address is not known. Open that member's own admin page to see its metrics."
 
@@ -47,7 +47,7 @@ class RemoteReport:
         self._idle.set()
 
     def refresh(self) -> None:
-        """Request a new report in the background, unless a request is in flight or recent. Not thread-safe."""
+        """Request a new report in the background, unless the last request is pending or recent. Not thread-safe."""
         if self._idle.is_set() and monotonic_s() - self._asked >= REUSE_S:
             idle = threading.Event()
             threading.Thread(target=self._ask, args=(idle,), name="tenure-admin-peer", daemon=True).start()
@@ -111,7 +111,7 @@ class GroupView:
                     f"Requests from this machine to its admin address {member['admin']} reach another member."
                 )
             else:
-                # The other member may reveal key names to us over loopback, but our viewer may not be authorized.
+                # Other members may send us key names over loopback, but the page's viewer may not be authorized.
                 member["report"] = {name: value for name, value in answer.items() if name not in WITH_NAMES}
         reports = [member["report"] for member in members.values() if "report" in member]
         stopped = [

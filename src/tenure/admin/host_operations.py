@@ -1,7 +1,7 @@
 """Thread-safe operations on all groups of a host: moving leaders and taking snapshots.
 
-Only a group's leader can transfer its leadership, so a host moves only the groups that it leads. If more groups must
-move, the host raises `NotLeader` and names a host that leads some of them. The client repeats its request there.
+Only a group's leader can transfer leadership, so a host handles only the groups it leads. If other groups still need a
+transfer, the host raises `NotLeader`, naming the leader of one of them. The client repeats its request there.
 """
 
 from __future__ import annotations
@@ -51,8 +51,8 @@ class Leaders:
     def give_up(self) -> None:
         """Hand over every group that this host leads.
 
-        If a single other host leads all groups, raise `NotLeader` to redirect the request there. The error suggests a
-        third host as `target`, because this host may be about to be paused.
+        If one other host already leads every group, raise `NotLeader` to redirect the request there. The error suggests
+        a third host as `target`, because the local host may be about to be paused.
         """
         leaders = Counter(self.current())
         if len(leaders) == 1 and self._own_id not in leaders:
@@ -104,7 +104,7 @@ class Leaders:
 
 
 def take_snapshots(engine: NativeEngine, timeout_s: float) -> list[int]:
-    """Take a snapshot of each group. Returns the indexes that they cover."""
+    """Take a snapshot of each group and return the snapshots' log indexes."""
     deadline = deadline_of(timeout_s)
     return for_each(lambda group: group.take_snapshot(timeout=left_of(deadline)), engine.groups)
 

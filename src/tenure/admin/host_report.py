@@ -26,7 +26,7 @@ NAMED_GROUPS = 8
 
 
 def groups_json(groups: Sequence[GroupEngine]) -> dict[str, Any]:
-    """Return the report fields that cover all groups. If any group has failed, the host's state is failed."""
+    """Return the report fields that cover all groups. The host is reported as failed if any group has failed."""
     statuses = [group.status() for group in groups]
     counters = dict(statuses[0].counters)
     counters |= {name: sum(status.counters[name] for status in statuses) for name in SUMMED & counters.keys()}
@@ -55,7 +55,7 @@ def leaderless_notices(groups: Sequence[GroupEngine]) -> tuple[Notice, ...]:
 
 
 def history_of(groups: Sequence[GroupEngine]) -> dict[str, Any]:
-    """Merge `GroupEngine.history` across groups. If there are several, each lapse gets a `group` field."""
+    """Merge `GroupEngine.history` across groups. With several groups, each lease lapse gets a `group` field."""
     histories = [group.history() for group in groups]
     if len(histories) == 1:
         return histories[0]

@@ -19,10 +19,10 @@ __all__ = ["NOT_SHARED", "SHARE_MARK", "invitation_of"]
 
 # Settings that concern only one machine, or that each operator must choose explicitly.
 NOT_SHARED = frozenset({"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", "secret", *CREDENTIAL_FILES})
-# Older releases reject these settings, so an invitation omits them if they have these default values.
+# Older releases reject these settings, so an invitation omits any that still have the default listed here.
 NEWER_DEFAULTS = (("eviction_policy", "noeviction"), ("evictable_databases", ()), ("apply_limit_s", 10.0))
-# A dummy setting, added when the cluster is one group of a larger store. Older releases would mistake the group for a
-# whole store. They reject unknown settings, so this stops them from joining.
+# A dummy setting, added when the cluster is one group of a larger store. Older releases must not join, because they
+# would mistake the group for a whole store. An unknown setting makes them reject the invitation.
 SHARE_MARK = "group"
 
 
@@ -32,7 +32,7 @@ def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Confi
     Args:
         cluster: the cluster's name, or its UUID.
         directory: the member's directory, which records the cluster's initial configuration.
-        config: the member's settings, from which the new host copies the shared ones.
+        config: the member's settings. The new host copies the cluster-wide ones.
 
     Raises:
         Refused: the directory does not record the initial configuration.

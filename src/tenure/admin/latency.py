@@ -37,7 +37,7 @@ class Ring:
         self.count += 1
 
     def summary(self) -> dict[str, int]:
-        """Return the count, and the median and 99th percentile of the recent durations if there are any."""
+        """Return the count and, unless it is 0, the median and 99th percentile of the recent durations."""
         count = self.count
         ordered = sorted(self._samples[: min(count, self._kept)])
         if not ordered:
@@ -100,7 +100,7 @@ class LeaseReadProbe:
 def timer_cost_ns() -> int:
     """Measure the timer's current overhead, to be subtracted from a measurement.
 
-    Do not cache the result. The overhead varies with machine load, sometimes by more than a whole lease read takes.
+    Do not cache the result. The overhead varies with machine load, sometimes by more than the duration of a lease read.
     """
     read = time.perf_counter_ns
     costs = []

@@ -1,8 +1,8 @@
 """Serves the admin page's static files and API, and controls access to stored data.
 
 Anyone can see the group's status, as with /status, but access to stored data requires the admin token. If no token is
-configured, stored data is read-only and only local clients can see it. Cross-site requests for it are always rejected,
-even from a local browser. See docs/internals/design/0015-admin-page.md.
+configured, stored data is read-only and only local clients can see it. Cross-site requests for data are always
+rejected, even from a local browser. See docs/internals/design/0015-admin-page.md.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ class Page:
     def check_source(self, headers: Message) -> None:
         """Reject data requests from other web sites and, if the endpoint has no token, from other machines.
 
-        The server checks the token itself.
+        Checking the token is left to the server.
         """
         if headers.get("Sec-Fetch-Site", "same-origin") != "same-origin":
             raise HttpRefusal("Requests from other web sites are refused.", http_code="forbidden")
@@ -132,8 +132,8 @@ class Page:
 def is_local_request(headers: Message, own_name: str | None) -> bool:
     """Whether the request went directly to loopback and came from our own page or a non-browser client.
 
-    The Host header must be a loopback address, localhost, or `own_name`, which the operator configured. Any other name
-    may belong to an attacker who has pointed it at 127.0.0.1 (DNS rebinding).
+    The Host header must be a loopback address, localhost, or the configured host name (`own_name`). Any other name may
+    belong to an attacker who pointed it at 127.0.0.1 (DNS rebinding).
     """
     host = headers.get("Host", "")
     try:

@@ -78,7 +78,7 @@ class MemberReport:
         self._started_ns = now_ns()
         engine = coordinator.engine
         self._groups = engine.groups if isinstance(engine, NativeEngine) else ()
-        # Test reads must not count as lease hits.
+        # The latency probe's reads must not count as lease hits.
         probe = engine._core.fence.probe if isinstance(engine, GroupEngine) else coordinator.try_lease_read
         self._probe = LeaseReadProbe(probe)
 
@@ -164,8 +164,8 @@ class MemberReport:
     def healthy(self) -> bool:
         """Return whether this member is healthy in every group. False if `tenure recover` has replaced its cluster.
 
-        If the member knows its leader but is still catching up, the call waits briefly for it, so that a health check
-        right after startup can pass.
+        If the member knows its leader but is still catching up, the call waits briefly, so that a health check right
+        after startup can pass.
         """
         engines, until = self._groups or [self.coordinator.engine], monotonic_s() + FIRST_READ_S
         while any(map(awaits_first_read, engines)) and monotonic_s() < until:
@@ -195,7 +195,7 @@ class MemberReport:
 
 
 def status_for(report: MemberReport, *, shows_names: bool) -> dict[str, Any]:
-    """Return a member's status. `shows_names` adds the details of problems, for a client that may see keys."""
+    """Return a member's status. Pass `shows_names` to add problem details if the client is allowed to see keys."""
     status = report.status()
     if shows_names and "problems" in status:
         with contextlib.suppress(TenureError):  # the member was closed during the request

@@ -20,7 +20,7 @@ REMEDIES = {
     "turned_away": "see the logs of both members",
     "broken": "check whether that member is running",
 }
-# Keyed by the causes of lapses in _host/state/timings.pyx.
+# The keys are the lease lapse causes defined in _host/state/timings.pyx.
 LAPSE_REASONS = {
     "no_quorum": "A majority of the members did not answer in time. Check them and the network.",
     "paused": "The member did not run in time to renew the lease: it was suspended, swapped out or overloaded.",
@@ -36,7 +36,7 @@ LAPSE_REASONS = {
     "handed_over": "The leader handed leadership over, which happens on shutdown or on request.",
 }
 
-# Keyed by the kinds of problems in _api/problems.py.
+# The keys are the problem kinds defined in _api/problems.py.
 PROBLEMS = {
     "setting_invalid": "a setting is invalid",
     "settings_stale": "settings are out of date",
@@ -135,7 +135,7 @@ def is_outside(report: dict[str, Any], members: dict[str, set[int]]) -> bool:
 
 
 def outside_lines(reports: Collection[dict[str, Any]]) -> list[str]:
-    """Return a line for each running host that is not in its group, unless a notice already covers it.
+    """Return a line for each running host that is not a member of its group. Skips hosts that a notice covers.
 
     The status table shows such a host as a follower.
     """
@@ -173,7 +173,7 @@ def settings_ids(reports: Iterable[dict[str, Any]]) -> dict[int, int]:
 
 
 def replacement_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
-    """Return a line for each member of a cluster whose id differs from its configured id."""
+    """Return a line for each member whose current id differs from its configured id."""
     return [
         f"member {id} has replaced member {former}, and still has id {former} in the settings. Start it as {former}, "
         f"but use id {id} in `tenure members` and `transfer-leader`"

@@ -190,7 +190,7 @@ class BoundedServer(ThreadingHTTPServer):
             time.sleep(0.001)
 
     def get_request(self) -> Any:
-        """Accept a connection. Sleeps after an error, or the loop would spin when file descriptors run out."""
+        """Accept a connection. Sleeps after an error, so that the loop does not spin when file descriptors run out."""
         try:
             return super().get_request()
         except OSError:
@@ -251,7 +251,7 @@ class BoundedServer(ThreadingHTTPServer):
             hang_up(oldest)
 
     def allow(self, request: Any, seconds: float) -> None:
-        """Reset the request's time limit to `seconds` from now. Must be called by the thread that serves it."""
+        """Reset the request's time limit to `seconds` from now. Must be called on the request's own thread."""
         old = self._watchdogs.get(request)
         watchdog = threading.Timer(seconds, hang_up, (request,))
         watchdog.daemon = True
@@ -269,7 +269,7 @@ class BoundedServer(ThreadingHTTPServer):
 def hang_up(request: socket.socket) -> None:
     """Shut down a socket, waking any thread that is blocked on it."""
     with contextlib.suppress(OSError):
-        # Bypass the TLS socket's own `shutdown`, after which the connection would continue unencrypted.
+        # Bypass `SSLSocket.shutdown`, which would let the connection continue unencrypted.
         socket.socket.shutdown(request, socket.SHUT_RDWR)
 
 
@@ -408,7 +408,7 @@ class AdminHandler(BaseHTTPRequestHandler):
             send_backup(self, engine, request, lambda seconds: self.server.allow(self.connection, seconds))
 
     def _body(self) -> bytes:
-        """Read the request body. Call this before sending an error, or a client that is still sending may miss it."""
+        """Read the request body. Call this even before an error response, which a client may miss while uploading."""
         length = self.headers.get("Content-Length", "")
         if self.headers.get("Transfer-Encoding") is not None or not (length.isascii() and length.isdigit()):
             raise wire.HttpRefusal("a valid Content-Length header is required", http_code="length_required")

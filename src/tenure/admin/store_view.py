@@ -15,7 +15,7 @@ __all__: list[str] = []
 
 
 def store_view(report: StoreReport, *, shows_names: bool) -> dict[str, Any]:
-    """Return the page's data like `GroupView.current`, with the backend's overview instead of the members."""
+    """Like `GroupView.current`, but return an overview of the backend instead of a list of members."""
     status, overview = report.status(shows_names=shows_names), report.backend.monitor.overview()
     return {
         "store": overview._asdict() | {"error": status["error"], "pid": status["pid"]},

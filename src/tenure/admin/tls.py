@@ -81,7 +81,7 @@ def certificate_of(config: Config) -> ServerCertificate | None:
 
 
 def client_tls(authority: str | os.PathLike[str]) -> ssl.SSLContext:
-    """Return a TLS context for clients that trusts only one certificate authority.
+    """Return a client-side TLS context that trusts only one certificate authority.
 
     Args:
         authority: the path of the authority's certificate, in PEM format.

@@ -123,7 +123,7 @@ def error_code(body: Mapping[str, Any]) -> str | None:
 
 
 def error_from_json(body: Any) -> TenureError | None:
-    """Rebuild the exception that a response describes, or return None if there is none."""
+    """Rebuild the exception from an error response. Returns None for any other response."""
     payload = body.get("error") if isinstance(body, dict) else None
     if not isinstance(payload, dict) or not isinstance(payload.get("code"), str):
         return None
@@ -203,7 +203,7 @@ def address_of(request: Mapping[str, Any], field: str) -> str:
 
 
 def changes_of(request: Mapping[str, Any]) -> tuple[list[MemberChange], dict[int, str]]:
-    """Parse a request's membership changes. Returns them, and the admin addresses given for new members."""
+    """Parse a request into its membership changes and the admin addresses of any new members."""
     if "changes" not in request:
         items: Any = [{name: value for name, value in request.items() if name != "timeout_s"}]
     else:

@@ -99,7 +99,7 @@ def console_for_tables() -> Console:
 
 
 def read_token(file: Path | None) -> str | None:
-    """Read the admin token from `file`, or from the environment if no file is given. None if it is unset."""
+    """Read the admin token from `file` if given, or else from the environment. Returns None if there is no token."""
     from tenure.engine._network.password_files import token_in
     from tenure.errors import InvalidArgument
 
@@ -125,7 +125,7 @@ def trust(ca: Path | None) -> ssl.SSLContext | None:
 
 
 def ask(question: Callable[[], T], *, as_json: bool) -> T:
-    """Call `question` and return its result. On an error, print it and exit."""
+    """Call `question` and return its result. If the call fails, print the error and exit."""
     from tenure.admin.wire import error_json
     from tenure.errors import NotLeader, OutcomeUnknown, TenureError
 

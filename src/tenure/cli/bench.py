@@ -1,7 +1,7 @@
 """`tenure bench`: runs the benchmarks on this machine and shows the results.
 
-The exit code is 0 if every measurement completed, and 1 if one failed or a read was stale. Speed only affects the exit
-code with `--strict`, which also fails if a result is worse than its acceptable limit.
+The exit code is 0 if every measurement completed, and 1 if one failed or a read was stale. Slow results only matter
+with `--strict`: the command then also fails if a result is worse than its acceptable limit.
 """
 
 from __future__ import annotations
@@ -250,7 +250,7 @@ def table_of(findings: Iterable[Finding], *, goals: bool) -> Table:
 
 
 def goal_text(finding: Finding) -> str:
-    """Return a label that says whether the result met its goal, only the acceptable limit ("floor"), or neither."""
+    """Return a label for the result: it met its goal, met only the acceptable limit ("floor"), or missed both."""
     if finding.met is None:
         return ""
     if finding.met:

@@ -1,8 +1,8 @@
 """Opens a member's data directory for a command, using only the information stored in the directory.
 
-The command attaches to a shared store like any other process. If no other process has the store open, the command runs
-the member itself, and a service that then starts with `shared=True` attaches to the command. The command must
-therefore start the member only with arguments that are safe for that service to inherit.
+If another process already shares the store, the command attaches to that process. If no process has the store open, the
+command runs the member itself. A service that starts in the meantime with `shared=True` then uses the command's member,
+so the member's arguments must also be safe for that service.
 """
 
 from __future__ import annotations

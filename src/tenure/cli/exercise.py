@@ -1,7 +1,7 @@
 """Generates a small mixed load inside a member's process, measuring each call's latency and checking its result.
 
 The load only runs while the member is the leader. Most calls are lease reads; the rest are quorum reads and counter
-increments. A read that misses an acknowledged increment is counted in `stale`, and indicates a bug in tenure.
+increments. A read that misses an acknowledged increment indicates a bug in tenure and is counted in `stale`.
 """
 
 from __future__ import annotations

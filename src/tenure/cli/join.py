@@ -1,17 +1,17 @@
 """Joins a new host to a running cluster, and rejoins it after a restart.
 
 A running member sends an *invitation*: the cluster's name and id, its initial configuration, its members' addresses,
-and the shared settings. The new host opens an engine with it and goes through these steps, each of which is safe to
-repeat after a crash:
+and the shared settings. The new host uses the invitation to open an engine, and goes through these steps, each of which
+is safe to repeat after a crash:
 
     create the directory -> join as a learner -> catch up -> become a voter (skipped with --learner)
 
-The directory is created first, so that the host has a durable identity before it is added.
+The directory is created first, so that the host has a durable identity before joining the cluster.
 
-If a host has an empty directory but the id and address of an existing member, that member has lost its disk, and the
-leader adds the host as a new member. This is not allowed if that member was the cluster's only initial voter: it would
-elect itself and form a second cluster. Any other reuse of an id is rejected too, because the id's former owner may have
-voted or made a lease promise.
+A host with an empty directory may have the id and address of an existing member. This means the member lost its disk,
+so the leader adds the host as a new member. The exception is the cluster's only initial voter, which is rejected
+because it would elect itself and form a second cluster. Any other reuse of an id is rejected too, because the id's
+former owner may have voted or made a lease promise.
 
 The invitation is saved in the file `joined`, so a restart does not depend on other members.
 """
@@ -193,7 +193,7 @@ def joining_settings(
 
 
 def merge_addresses(invitation: Invitation, own: Settings) -> dict[int, MemberAddresses]:
-    """Merge the member addresses of the invitation with those of the local settings, including this member's."""
+    """Merge the member addresses from the invitation and the local settings. The result includes this member."""
     merged = {
         id: dataclasses.replace(own.members.get(id, member), peer=member.peer, admin=member.admin or admin_of(own, id))
         for id, member in invitation.members.items()
@@ -207,7 +207,7 @@ def admin_of(own: Settings, id: int) -> str | None:
 
 
 def check_share(invitation: Invitation, own: Settings) -> None:
-    """Reject an invitation to a group other than the one that the settings assign to this member."""
+    """Reject the invitation unless it is for this member's configured group."""
     offered, wanted = invitation.roster.share, None if own.layout is None else own.layout.share
     if offered == wanted:
         return
@@ -221,7 +221,7 @@ def check_share(invitation: Invitation, own: Settings) -> None:
 
 
 def check_cluster(invitation: Invitation, name: str | None) -> None:
-    """Refuse an invitation to a cluster other than the one that the settings name."""
+    """Reject the invitation if the settings name a different cluster."""
     if name is not None and cluster_uuid(name) != invitation.roster.cluster_id:
         raise InvalidArgument(
             f"cluster: the settings specify {name}, but the contacted member belongs to {invitation.cluster}",
@@ -264,7 +264,7 @@ def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> Non
     if id in invitation.belonging and id in invitation.members and invitation.members[id].peer == own.peer:
         if invitation.roster.base_voters == (id,):  # the only initial voter would immediately elect itself
             remedy = f"Run `tenure members remove {id}`, and join under an id that was never used"
-            if invitation.roster.share is None:  # with several groups, omitting --join does not work after a recovery
+            if invitation.roster.share is None:  # this advice would not work for a recovered multi-group store
                 remedy += ". Alternatively, list all members in its settings and start it without --join"
             raise AlreadyMember(
                 f"member {id} was the cluster's only initial voter, "
@@ -293,8 +293,8 @@ def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> Non
 class Joiner:
     """Joins an open engine to its cluster on a separate thread. `done` and `error` report the result.
 
-    `came_back` is true if the member had already joined before this start. In that case, joining only fails if the
-    member has since been removed.
+    `came_back` is true if the member already joined in an earlier run. In that case, joining only fails if the member
+    has since been removed.
     """
 
     def __init__(
@@ -377,7 +377,7 @@ class Joiner:
     def _is_listed(self) -> bool:
         """Return whether the cluster lists this member. Raises if it was removed or another host has its id.
 
-        Returns False if a follower responds and does not list the member, since its list may be out of date.
+        A follower's list may be out of date, so if it lacks this member, the method returns False instead of raising.
         """
         answer = self._client.get("/v1/members", timeout=ASK_S)
         id = self._engine.member_id

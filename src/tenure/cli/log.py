@@ -326,7 +326,7 @@ def line_of(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
 
 @contextmanager
 def other_errors_exit_undecided(directory: str) -> Iterator[None]:
-    """Map unrelated errors to exit codes that cannot be mistaken for a result of the check."""
+    """Give errors that prevent the check their own exit codes, so that they are not mistaken for a verdict."""
     from tenure.errors import TenureError
 
     try:

@@ -1,4 +1,4 @@
-"""`tenure postgresql`: operator commands for a store in PostgreSQL. Also implements `tenure status` for it."""
+"""`tenure postgresql`: operator commands for PostgreSQL stores. Also implements `tenure status` for such stores."""
 
 from __future__ import annotations
 

@@ -59,7 +59,7 @@ The new cluster is still {share}. FILE is the settings file that lists all group
 Remove the lost members from it, but leave its `cluster` unchanged.
 This member, and those that join it, need FILE and this --cluster at every start.
 If a lost member's machine returns, wipe its directory before anything starts there."""
-# Suggested for a directory with several groups, because `tenure serve` runs only one group per process.
+# Advice printed for a directory with several groups, because `tenure serve` runs only one group per process.
 EMBED = (
     "NativeEngine(KeyValueMachine(), directory={directory!r}, cluster_id='{cluster}', member_id={id}, "
     "members={{{id}: {address!r}}}, groups={groups})"
@@ -154,7 +154,7 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
         click.echo(DONE.format(kept=recovered.kept, start=start, **facts))
         if recovered.groups == 1 and not recovered.share:  # the suggested code only works for a single group
             arguments = f"{str(directory)!r}, cluster='{recovered.cluster_id}', member_id={recovered.member_id}"
-            # Omit `members` for a recorded loopback address. Its port may be taken by now, so let the program pick one.
+            # A stored loopback port may be taken by now, so omit `members` in that case to get a free port.
             if address is not None or not own_address.startswith("127.0.0.1:"):
                 arguments += f", members={{{recovered.member_id}: {own_address!r}}}"
             click.echo((REPLICATED if is_python else OPEN).format(arguments=arguments))

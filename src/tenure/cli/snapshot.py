@@ -68,7 +68,7 @@ def targets_in(reports: Reports) -> Iterator[dict[str, Any]]:
 
     clusters = by_cluster(reports)
     members = {group: newest_members(cluster.values()) for group, cluster in clusters.items()}
-    # Once the membership is known, an unresponsive address that is not part of it must belong to a removed member.
+    # Once the membership is known, an unresponsive address outside the membership must belong to a removed member.
     answering = [
         group for group, cluster in clusters.items() if any("error" not in reply for reply in cluster.values())
     ]
@@ -103,7 +103,7 @@ def take(endpoints: Endpoints, address: str, timeout_s: float) -> dict[str, Any]
 
 
 def line_of(outcome: dict[str, Any]) -> str:
-    """Format the result of one member's snapshot request, or its error."""
+    """Format the result or error of one member's snapshot request."""
     member = "a member" if outcome["member"] is None else f"member {outcome['member']}"
     label = f"group {outcome['group']}: {member}" if "group" in outcome else member
     if "error" in outcome:

@@ -4,13 +4,13 @@ One address is enough, because each member reports the admin addresses that it k
 (on standard error, so that scripts do not see it) and by any notices, with suggested fixes.
 
 `--wait` polls until the cluster is ready. First, every member must respond and there must be a leader. Then every
-member must apply the entries that were committed by that time. A member with no known admin address cannot be queried,
-so its row is based on the other members' reports. If it is a voter, the leader must be connected to it.
+member must apply the entries committed up to that point. A member with no known admin address cannot be queried, so its
+row is based on the other members' reports. If such a member is a voter, it must be connected to the leader.
 
 In a store with several groups, these checks apply to each group, and a second table lists the groups. The members must
 also agree on the number of groups, and no two clusters may claim to be the same group.
 
-Exit codes: 0 if every member is running and there is a leader (with `--wait`, if the cluster is ready), otherwise 1.
+The exit code is 0 if every member is running and there is a leader, and 1 otherwise. With `--wait`, 0 means ready.
 """
 
 from __future__ import annotations
@@ -157,7 +157,7 @@ def status(
 
 
 def error_line(address: str, error: str) -> str:
-    """Prefix the error with the address, unless it already starts with it."""
+    """Prefix the error with the address, unless that prefix is already there."""
     return error if error.startswith(address) else f"{address}: {error}"
 
 
@@ -230,7 +230,7 @@ def wait_until_ready(endpoints: Endpoints, timeout: float, deadline: float) -> t
 
 
 def reports_of(endpoints: Endpoints, timeout: float) -> dict[str, dict[str, Any]]:
-    """Fetch all reports. Addresses from a settings file are dropped if they are unresponsive and no longer in use."""
+    """Fetch all reports. Omits addresses from a settings file that do not respond and belong to no current member."""
     reports = ask_all(endpoints.addresses, timeout, endpoints.tls, endpoints.token)
     if endpoints.are_from_settings and any("members" in report for report in reports.values()):
         return {address: report for address, report in reports.items() if "member_id" in report}
@@ -240,7 +240,7 @@ def reports_of(endpoints: Endpoints, timeout: float) -> dict[str, dict[str, Any]
 def ask_all(
     addresses: Sequence[str], timeout: float, tls: ssl.SSLContext | None = None, token: str | None = None
 ) -> dict[str, dict[str, Any]]:
-    """Fetch reports from `addresses` and every member that they list. A failed request gives {"error": ...}."""
+    """Fetch reports from `addresses` and from every member named in a report. A failure gives {"error": ...}."""
     reports: dict[str, dict[str, Any]] = {}
     pending = list(dict.fromkeys(addresses))
     discovered: dict[str, tuple[Group, int]] = {}

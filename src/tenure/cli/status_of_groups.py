@@ -101,7 +101,7 @@ def members_named(ids: list[int]) -> str:
 
 
 def is_one_store(reports: Reports) -> bool:
-    """Whether the members agree on the groups, and none reports a second cluster for the same group."""
+    """Whether the members agree on the groups, and no member reports that a group has split into two clusters."""
     notices = (notice["code"] for report in reports.values() for notice in report.get("notices", ()))
     return "group_split" not in notices and not any(conflict_lines(reports))
 

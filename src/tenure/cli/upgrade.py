@@ -1,4 +1,4 @@
-"""`tenure upgrade DIRECTORY...`: converts data directories of the first release to the current format.
+"""`tenure upgrade DIRECTORY...`: converts data directories written by tenure's first release to the current format.
 
 Exit codes: 0 all directories have the current format, 1 at least one does not, 2 invalid arguments.
 """

@@ -25,7 +25,7 @@ MAX_DAYS = 35
 
 
 def known(reader: Reader, name: str) -> Table:
-    """Return the named table. These operations have their own error for a missing table."""
+    """Return the named table, or raise the backup-specific error for a missing table."""
     record = reader.get(TABLES + name.encode())
     if record is None:
         raise ApiError("TableNotFoundException", f"Table not found: {name}")

@@ -38,7 +38,7 @@ def substitutions(
     """Return the request's expression attribute names and values.
 
     Raises:
-        ApiError: they are invalid, or there is no expression that could use them.
+        ApiError: the names or values are invalid, or no expression could use them.
     """
     if all(text is None for text in expressions.values()):
         if names is not None:

@@ -7,11 +7,11 @@ is remembered for longer.
 
 Responses are grouped by time period, so that old ones can be deleted a period at a time.
 
-With `ReturnValues`, a response can be as large as an item. Up to a budget for each period, large responses are stored
-in one piece, which is the only format that older releases can read. After that they are split into *parts*: each large
-attribute is stored under a digest of its content. Incrementing a counter in a large item a thousand times thus stores
-the other attributes only once. When the parts exceed a size limit, the least recently used are evicted. A retry that
-needs an evicted part still changes nothing, but gets an error saying that its response is no longer available.
+With `ReturnValues`, a response can be as large as an item. Older releases can only read responses stored in one piece,
+so each period has a budget for storing large responses that way. Once the budget is spent, responses are split into
+*parts*: each large attribute is stored under a digest of its content. Repeatedly incrementing a counter in a large item
+thus stores the other attributes only once. When the parts exceed a size limit, the least recently used are evicted. A
+retry that needs an evicted part still changes nothing, but gets an error saying the response is no longer available.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ ENCODER = msgspec.json.Encoder()
 
 
 class Memory(NamedTuple):
-    """Defines the key prefix for one kind of stored response, and the minimum time for which it is kept."""
+    """The key prefix and minimum retention time for one kind of stored response."""
 
     start: bytes
     period_s: int
@@ -202,8 +202,8 @@ def once_per_token(
 ) -> Callable[[Writer], bytes]:
     """Wrap `work` so that it runs once per client token. A retry is answered with `repeated`.
 
-    A client may reuse a token after ten minutes. If the store supports TTLs (`expires`), the token is forgotten then.
-    Otherwise it is deleted with the rest of its period, up to ten minutes later.
+    A client may reuse a token after ten minutes. If the store supports TTLs (`expires`), the token expires on time.
+    Otherwise it is deleted up to ten minutes late, along with the other tokens from the same period.
     """
     digest = digest_of(token.encode())
     content_digest = digest_of(content)

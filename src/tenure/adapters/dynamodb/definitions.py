@@ -79,7 +79,7 @@ def used_kinds(kinds: dict[str, Kind], table: KeyNames, indexes: Iterable[Index]
 
 
 def check_definitions(kinds: dict[str, Kind], table: KeyNames, indexes: Iterable[Index]) -> None:
-    """Check that exactly the key attributes are defined."""
+    """Check that every key attribute is defined, and that no other attribute is."""
     used = used_kinds(kinds, table, indexes)
     defined = f"AttributeDefinitions: [{', '.join(kinds)}]"
     if len(kinds) != len(used):
@@ -186,7 +186,7 @@ def most_requests_of(given: MaxRequests | None, before: tuple[int, int] | None =
 
 
 def warm_units_of(given: WarmThroughput | None, before: tuple[int, int] | None = None) -> tuple[int, int] | None:
-    """Return the warm read and write units (0 if unset), or None if they were never set."""
+    """Return the warm read and write units, or None if never configured. A missing value is 0."""
     if given is None:
         return before
     reads, writes = before or (0, 0)

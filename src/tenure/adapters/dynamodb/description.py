@@ -98,7 +98,7 @@ def described_as_deleted(table: Table, context: RequestContext) -> dict[str, Any
 
 
 def described_index(table: Table, index: Index, items: int, size: int, context: RequestContext) -> dict[str, Any]:
-    """Describe one index. The reported size is the table's, because index entries only point to items."""
+    """Describe one index. Index entries only point to items, so report the table's size as the index size."""
     fields: dict[str, Any] = {
         "IndexName": index.name,
         "IndexArn": f"{arn(table.name, context)}/index/{index.name}",
@@ -147,7 +147,7 @@ def most_requests(table: Table, units: tuple[int, int] | None) -> dict[str, Any]
 
 
 def warm(units: tuple[int, int], wanted: tuple[int, int] | None) -> dict[str, Any]:
-    """Describe the warm throughput, which Terraform waits for."""
+    """Describe the warm throughput. Terraform waits for this field."""
     reads, writes = wanted or (0, 0)
     return {
         "ReadUnitsPerSecond": reads or units[0] or 12_000,

@@ -73,6 +73,6 @@ def not_found(message: str = "Requested resource not found") -> ApiError:
 
 
 def condition_failed(item: Any = None) -> ApiError:
-    """Build the error for a failed condition. It includes `item` if the client asked for it."""
+    """Build the error for a failed condition. Pass `item` if the client asked for the existing item."""
     members = None if item is None else {"Item": item}
     return ApiError("ConditionalCheckFailedException", "The conditional request failed", members=members)

@@ -120,7 +120,7 @@ class Upstream(asyncio.Protocol):
 
 
 class Forwarder:
-    """A pool of connections to other groups. It stays bounded because each client uses at most one at a time."""
+    """A pool of connections to other groups. Its size is bounded, since a client uses only one connection at a time."""
 
     def __init__(
         self,

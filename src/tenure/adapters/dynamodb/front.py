@@ -138,7 +138,7 @@ def too_large() -> Response:
 
 
 def head_too_large(limit_bytes: int) -> Response:
-    """Build the response to a URL, headers or trailers over the size limit."""
+    """Build the response for a request whose URL, headers or trailers are too large."""
     message = f"A request's URL and headers must total at most {limit_bytes} bytes"
     return finished(refusal(ApiError("RequestHeaderSectionTooLarge", message, status=400)), {})
 

@@ -87,7 +87,7 @@ class Connection(asyncio.Protocol):
         self.url = b""
         self.headers: dict[bytes, bytes] = {}
         self.head_bytes = 0
-        self.unreported_bytes = 0  # received since the parser last reported a header or a part of the body
+        self.unreported_bytes = 0  # bytes received since the parser's last header or body callback
         self.body = bytearray()
 
     def forget(self) -> None:
@@ -135,7 +135,7 @@ class Connection(asyncio.Protocol):
             self.refuse(head_too_large(MAX_HEAD_BYTES))
 
     def answer_at_once(self, data: bytes) -> bool:
-        """Try the GetItem fast path, if no earlier request is pending. Returns whether it answered."""
+        """Try the GetItem fast path if no earlier request is pending. Returns whether a response was sent."""
         if self.transport is None or not self.writable.is_set():
             return False
         answer = self.front.point_reads.answer(data)
@@ -163,7 +163,7 @@ class Connection(asyncio.Protocol):
         self.count_head(len(name) + len(value))
 
     def count_head(self, size: int) -> None:
-        """Reject the request, and stop the parser, once its URL, headers and trailers are too large."""
+        """Count URL, header and trailer bytes. Past the limit, reject the request and stop the parser."""
         self.head_bytes += size
         if self.head_bytes > MAX_HEAD_BYTES:
             if not self.closing:
@@ -225,7 +225,7 @@ class Connection(asyncio.Protocol):
         return self.answering is None
 
     async def answer_later(self, request: Request, response: Response | Awaitable[Response]) -> None:
-        """Wait for a response, or for the client to read earlier ones, then continue with the next request."""
+        """Send a response once it is ready and the socket is writable, then continue with the next request."""
         try:
             if not isinstance(response, Response):
                 response = await response
@@ -253,7 +253,7 @@ class Connection(asyncio.Protocol):
         self.send_and_close(written(response, keep=False))
 
     def send_and_close(self, data: bytes) -> None:
-        """Send a final response. Closing is delayed, or a client that is still sending would miss the response."""
+        """Send a final response. Closes after a delay, so that a client still uploading can read the response."""
         self.closing = True
         self.forget()
         if self.transport is not None:

@@ -1,6 +1,6 @@
 """Accepts DynamoDB clients on the running event loop, while reserving file descriptors for the member.
 
-asyncio's own server only exposes a connection after its TLS handshake, which is too late to refuse it.
+asyncio's own server only exposes a connection after the TLS handshake. By then it is too late to refuse the client.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Listener:
                 task.add_done_callback(self._starting.discard)
 
     async def _start(self, client: socket.socket) -> None:
-        with contextlib.suppress(OSError):  # the client has gone, or its handshake has failed
+        with contextlib.suppress(OSError):  # the client disconnected, or the handshake failed
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             await self._loop.connect_accepted_socket(self._protocol, client, ssl=self._tls)
 

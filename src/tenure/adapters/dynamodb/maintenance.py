@@ -1,7 +1,7 @@
 """Background maintenance: clears dropped tables, expires items, backfills indexes and deletes old stored responses.
 
-The leader does this work in small transactions that recheck what they remove, so it is safe even if two members believe
-that they are the leader. A failure in one table does not delay the others.
+The leader does this work in small transactions that recheck each record before removing it. The work is therefore safe
+even if two members both believe they are the leader. A failure in one table does not delay the others.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ class Maintenance:
         return any(done) or entering or counting or measuring
 
     async def carry_out(self, task: MaintenanceTask, then: Callable[[Any], None] | None = None) -> bool:
-        """Run one task and pass its result to `then`. Returns whether it succeeded."""
+        """Run one task and pass its result to `then`. Returns whether the task succeeded."""
         try:
             outcome = await self.space.write(task)
         except StoreFull as error:
@@ -196,7 +196,7 @@ def expired(reader: Reader, table: Table, now: float) -> Iterator[bytes]:
 
 
 def clear(dropped: bytes, writer: Writer) -> None:
-    """Delete a batch of a dropped table's or index's records. After the last batch, delete its metadata."""
+    """Delete a batch of records from a dropped table or index. After the last batch, delete the metadata too."""
     start = prefix(int.from_bytes(dropped[len(DROPPED) :], "big"))
     batch = [key for key, _ in islice(few_at_a_time(writer, start, keys.after(start)), STEP)]
     for key in batch:
@@ -207,7 +207,7 @@ def clear(dropped: bytes, writer: Writer) -> None:
 
 
 def walk_of(table: Table) -> Walk:
-    """Return an id for a table's backfill. The id changes with the set of indexes, which restarts the backfill."""
+    """Return an id for a table's backfill. Adding or removing an index changes the id and restarts the backfill."""
     expiry = 0 if table.expiry is None else table.expiry.number
     return (table.number, expiry, *(index.number for index in table.indexes))
 

@@ -68,7 +68,7 @@ def calculated(operation: Callable[[Decimal, Decimal], Decimal], left: str, righ
 
 
 def size(text: str) -> int:
-    """Return a number's size in an item: one byte per two digits on either side of the point, plus one."""
+    """Return the bytes a number adds to an item's size: about one per two significant digits, plus one."""
     digits = text.lstrip("-")
     whole, _, fraction = digits.partition(".")
     if not fraction:

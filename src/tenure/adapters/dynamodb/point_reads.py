@@ -19,7 +19,7 @@ UNSIGNED = "-"  # a placeholder for the signature
 
 
 def point_reads(space: Space, verifier: Verifier | None) -> PointReads:
-    """Create the GetItem fast path over `space`, for one event loop. A `verifier` restricts it to signed requests."""
+    """Create the GetItem fast path over `space`, for one event loop. With a `verifier`, requests must be signed."""
     signatures = None if verifier is None else accepted(verifier)
     return PointReads(space.instant, schema.TABLES, layout, number, signatures, getattr(space, "count_read", None))
 

@@ -67,7 +67,7 @@ class Sizes:
         return True
 
     def before(self, date: float, reader: Reader, stream: int) -> int:
-        """Find the next batch of records written before `date`, and return its exclusive end.
+        """Return the record number just past the next batch of records written before `date`.
 
         Timestamps can be out of order after a clock correction, so all records that precede an expired record are
         treated as expired too.
@@ -80,7 +80,7 @@ class Sizes:
         return end
 
     def beyond(self, surplus: int) -> int:
-        """Find the next batch of records to drop in order to free `surplus` bytes, and return its exclusive end."""
+        """Return the record number just past the next batch to drop. `surplus` is the number of bytes to free."""
         end = self.first
         for size in islice(self.sizes, STEP):
             if surplus <= 0:

@@ -1,7 +1,7 @@
 """Routes each request to the group that owns its table. Must be used from a single event loop.
 
 SDKs use a single endpoint and do not follow redirects, so members forward requests themselves. A table's group is found
-by hashing its *prefix*, the part of its name before the first dot, in the same way as a key.
+by hashing the table's *prefix* (the part of its name before the first dot) as if the prefix were a key.
 
 A forwarded request keeps its headers, so the owning group can check the signature and recognise a retry. An extra
 header names the intended store and group. The receiver checks that header, and never forwards the request again.
@@ -97,7 +97,7 @@ class Router:
         if self.forwarder.is_replaced:
             return unavailable(REPLACED)
         prefixes = set(map(prefix_of, tables_of(request)))
-        # Reject mixed prefixes even if they happen to hash to the same group, so that programs cannot depend on that.
+        # Reject mixed prefixes even if they hash to the same group, so that programs cannot rely on a coincidence.
         if len(prefixes) > 1:
             raise invalid(SEVERAL_PREFIXES)
         own = self._share.group
@@ -150,7 +150,7 @@ class Router:
 
 
 class CheckedReads:
-    """Wraps the GetItem fast path, and bypasses it for misrouted requests or after the cluster was replaced."""
+    """Wraps the GetItem fast path. Bypasses it if a request is misrouted or `tenure recover` replaced the cluster."""
 
     def __init__(self, reads: PointReads, router: Router) -> None:
         self._answer, self._own_mark, self._forwarder = reads.answer, router.own_mark, router.forwarder

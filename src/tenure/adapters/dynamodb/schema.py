@@ -190,8 +190,8 @@ class Table(Struct, frozen=True):
     def check_index_keys(self, item: Item, old: Item | None = None) -> None:
         """Reject an item with an invalid index key.
 
-        For an update, pass the previous item as `old`. An item written before the index was created can already have an
-        invalid index key. Like AWS, we reject an update that leaves it in place, but with a different message.
+        For an update, pass the previous item as `old`. An item that predates the index may already have an invalid key.
+        As on AWS, an update that keeps such a key is rejected too, and gets its own error message.
         """
         for index in self.indexes:
             for name in index.key.names():

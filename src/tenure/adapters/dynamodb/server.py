@@ -89,7 +89,7 @@ class Server:
 
     def close(self) -> None:
         """Stop listening, finish the requests in progress, and close the connections."""
-        if self._loop.is_closed() or not self._here[0]:  # in a forked child, no thread runs the loop
+        if self._loop.is_closed() or not self._here[0]:  # a forked child has no event loop thread
             return
         with contextlib.suppress(TimeoutError):
             self._call(self._finish())

@@ -596,7 +596,7 @@ def explained(problem: str, body: bytes) -> ApiError:
 
 
 def within(sign: str, bound: int, measure: Callable[[Any], int], value: Any) -> bool:
-    """Whether a value, or its length, satisfies a bound. Null always does."""
+    """Whether a value or its length satisfies a bound. A null value always passes."""
     return value is None or (measure(value) <= bound if sign == "<=" else measure(value) >= bound)
 
 
@@ -616,7 +616,7 @@ def enumerated(member: str) -> tuple[str, ...]:
 
 
 def violated(body: bytes, path: str | None, constraint: str, holds: Callable[[Any], bool]) -> ApiError:
-    """Build the error for a field that violates a constraint. Its value is looked up in the request.
+    """Build the error for a field that violates a constraint. The field's value is looked up in `body`.
 
     `path` is in msgspec's notation, which omits map keys.
     """

@@ -136,7 +136,7 @@ def refuse_unknown(request: shapes.TableSettings) -> None:
 
 
 def encrypted(table: Table, specification: shapes.Encryption | None) -> Table:
-    """Return the table with new encryption settings. They are stored and reported, but nothing is encrypted."""
+    """Return the table with new encryption settings. The settings are only stored and reported, never applied."""
     if specification is None:
         return table
     enabled = specification.enabled is True

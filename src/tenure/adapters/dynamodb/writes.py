@@ -1,4 +1,4 @@
-"""Conditional writes to a single item, which all item write operations are built from."""
+"""Conditional single-item writes: the building blocks of every operation that modifies items."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class ItemWrite:
         table.check_key(self.key)
 
     def result(self, table: Table, old: Item | None) -> Item | None:
-        """Return the item that replaces `old`, or None to delete it."""
+        """Return the item that replaces `old`. A result of None deletes the item."""
         raise NotImplementedError
 
     def prepare(self, reader: Reader, *, know_old: bool = True) -> Pending:

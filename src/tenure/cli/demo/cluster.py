@@ -69,7 +69,7 @@ class Member:
 
     @property
     def grant_left_ns(self) -> int:
-        """The time left on a follower's grant when it last reported.
+        """The time left on a follower's read grant, as of the follower's last report.
 
         Elapsed time is not subtracted, because the grant is renewed between reports.
         """
@@ -212,7 +212,7 @@ class DemoCluster:
         return None
 
     def stop(self) -> dict[int, int | None]:
-        """Stop every member gracefully, or kill it if that takes too long. Returns the exit codes."""
+        """Stop the members gracefully, killing any that take too long. Returns the exit codes."""
         running = {m.id: m.process for m in self.members.values() if m.process is not None and m.process.poll() is None}
         for id, process in running.items():
             with contextlib.suppress(ProcessLookupError):

@@ -256,7 +256,7 @@ class Demo:
         if leadership.get("term") == term and failover.elected_ns:
             failover.first_write_ns = leadership["first_write_ns"]
             failover.first_lease_read_ns = leadership["first_lease_read_ns"]
-            # The election is timestamped when it is logged, and a busy leader may already have served calls by then.
+            # The election's timestamp comes from a log message, which can lag behind the new leader's first calls.
             instants = (failover.elected_ns, failover.first_write_ns, failover.first_lease_read_ns)
             failover.elected_ns = min(filter(None, instants))
 
@@ -328,7 +328,7 @@ class Demo:
     def _connect(self) -> list[tuple[str, str]]:
         first = self.cluster.members[1]
         ports = [member.redis.rpartition(":")[2] for member in self.cluster.members.values()]
-        return [  # a short terminal shows only the first entries
+        return [  # a terminal with few rows shows only the first entries
             ("in a browser", f"http://{first.admin}/"),
             ("Redis", f"redis-cli -p {ports[0]} incr visits  (or -p {', '.join(ports[1:])})"),
             ("status", f"tenure status {first.admin}"),

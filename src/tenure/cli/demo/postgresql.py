@@ -1,4 +1,4 @@
-"""`tenure demo --url`: runs three processes on a temporary store in PostgreSQL, which is dropped afterwards."""
+"""`tenure demo --url`: runs three processes on a temporary PostgreSQL store, then drops the store."""
 
 from __future__ import annotations
 

@@ -63,7 +63,7 @@ class Failover:
     old_term: int
     how: str
     stopped_ns: int
-    lease_left_ns: int  # time left when the leader was stopped, according to its last report
+    lease_left_ns: int  # the remaining lease time in the leader's last report before it was stopped
     lease_duration_ns: int
     new: int = 0
     new_term: int = 0
@@ -180,8 +180,8 @@ def totals(reports: Sequence[dict[str, Any]]) -> Totals:
 def render(scene: Scene, width: int = WIDE, height: int = 100) -> RenderableType:
     """Render the view for a terminal of `width` by `height` cells, which must be at least 80 by 24.
 
-    A view that is taller than the terminal cannot be redrawn, so on a short terminal the frames are dropped and the
-    failover panel replaces the latencies.
+    A view that is taller than the terminal cannot be redrawn. If there are too few rows, the borders are dropped and
+    the failover panel replaces the latencies.
     """
     members, latency, connect = members_panel(scene), latency_panel(scene, wide=width >= WIDE), scene.connect
     failover = [] if scene.failover is None else [failover_panel(scene.failover)]
@@ -284,7 +284,7 @@ def number(value: int | None, known: bool) -> Text:
 
 
 def lease_cell(member: Member) -> Text:
-    """Render the time left on a leader's lease (even if the leader is paused) or on a follower's grant."""
+    """Render the time left on a leader's lease (even if the leader is paused) or on a follower's read grant."""
     duration = member.report.get("lease_duration_ns", 0)
     left = member.lease_left_ns
     if member.state in ("leader", "stopped") and left and duration:
@@ -456,7 +456,7 @@ def plain_line(scene: Scene) -> str:
 
 
 def read_table(latencies: dict[str, dict[str, int]]) -> list[str]:
-    """Return a table that compares lease reads with ReadIndex, as lines. Empty unless both were measured."""
+    """Return the lines of a table comparing lease reads with ReadIndex reads. Empty unless both were measured."""
     lease, quorum = (latencies.get(kind, {}) for kind in ("lease_read", "linearizable_read"))
     if not (lease.get("p50_ns") and quorum.get("p50_ns")):
         return []

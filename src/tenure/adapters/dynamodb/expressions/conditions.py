@@ -56,7 +56,7 @@ def ordered(value: Value) -> tuple[str, Any] | None:
 
 
 def shortened(binary: Value, other: Value) -> Value:
-    """Truncate a binary value to the prefix needed to compare it with `other`, to avoid decoding all of it."""
+    """Truncate `binary` to the prefix needed for comparison with `other`, to avoid decoding the whole value."""
     return {"B": binary["B"][: len(other["B"]) + 4]}
 
 

@@ -84,7 +84,7 @@ class Tokens:
         return token
 
     def word(self) -> str:
-        """Return the next token in upper case, for matching keywords, or "" if it is not a word."""
+        """Return the next token in upper case for keyword matching. Returns "" if the token is not a word."""
         token = self.tokens[self.at]
         return token.text.upper() if token.kind == "name" else ""
 

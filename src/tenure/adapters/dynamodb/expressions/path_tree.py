@@ -1,6 +1,6 @@
 """Merges paths into one tree, so that a projection or an update walks an item once.
 
-Adding a path fails if it overlaps an earlier one, or if one treats a value as a map and the other as a list.
+Adding a path fails if it overlaps an earlier path, or if the two disagree on whether a value is a map or a list.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ def project(item: Item, branch: Branch[T]) -> Item:
     """Return the parts of an item that the paths select, preserving their nesting. Missing parts are left out."""
     chosen: Item = {}
     branches = branch.branches
-    # AttributesToGet can be arbitrarily long, so iterate over the item instead if that is much shorter.
+    # AttributesToGet can be arbitrarily long. If the item has far fewer attributes, iterate over the item instead.
     if len(branches) > len(item) + FEW_NAMES:
         branches = {name: branches[name] for name in item if name in branches}
     for name, inner in branches.items():

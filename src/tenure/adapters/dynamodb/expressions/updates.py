@@ -51,7 +51,7 @@ class Allowance:
         self.left = MAX_ITEM_BYTES
 
     def charging(self, change: Change) -> Change:
-        """Wrap a change so that it raises if its value exceeds the remaining budget."""
+        """Wrap a change to raise an error if the new value exceeds the remaining budget."""
 
         def make(old: Item, current: Value | None) -> Value | None:
             value = change.make(old, current)
@@ -115,7 +115,7 @@ def changed(content: dict[str, Value], branch: Branch[Change], old: Item) -> dic
 
 
 def renewed(value: Value | None, branch: Branch[Change], old: Item) -> Value | None:
-    """Return `value` with the changes in `branch` applied, or None if they remove it."""
+    """Apply the changes in `branch` to `value`. Returns the new value, or None if the value is removed."""
     if branch.leaf is not None:
         return branch.leaf.make(old, value)
     if value is None:
