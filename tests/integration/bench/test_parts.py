@@ -195,7 +195,7 @@ def test_a_skeleton_that_was_not_started_measures_nothing():
     reading, writing = os.pipe()
     try:
         host = SkeletonHost([(writing, reading)], -1, 1024, 128, 128)
-        with pytest.raises(ValueError, match="does not run"):
+        with pytest.raises(ValueError, match="is not running"):
             host.measure(READ, 1)
         host.close()
     finally:

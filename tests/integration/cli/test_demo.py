@@ -189,7 +189,7 @@ def test_members_do_not_outlive_a_demo_that_is_killed(tmp_path):
 def test_a_fail_over_needs_time():
     done = tenure("demo", "--seconds", "5", "--fail-leader")
     assert done.returncode == 2
-    assert "needs 12 s" in done.stderr
+    assert "needs at least 12 s" in done.stderr
 
 
 def start_demo(*arguments: str) -> Process:
