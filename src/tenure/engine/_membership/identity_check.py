@@ -61,8 +61,8 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
             )
         if other is not None and other.refused_there == Handshake.TARGET:
             raise InvalidArgument(
-                f"address: the host at {address} has a different member id (expected {id}); check the id in its "
-                "settings",
+                f"address: the host at {address} has a different member id (expected {id}); check the address, and "
+                "compare the ids in the settings",
                 field="address",
             )
         if other is not None and (other.greeted or other.refused_there):

@@ -64,7 +64,10 @@ def is_special(name: str) -> bool:
 
 
 def is_users(module_name: object, root: type) -> bool:
-    """Whether a module is user code rather than a library. The package that defines `root` counts as user code."""
+    """Whether a module is user code rather than a library.
+
+    The package that defines `root` counts as user code, even if it is installed like a library.
+    """
     package = str(module_name).partition(".")[0]
     if package in ("tenure", root.__module__.partition(".")[0]):
         return package != "tenure"

@@ -67,7 +67,7 @@ class ObjectMachine(ABC):
 
     @abstractmethod
     def snapshot_to_check(self) -> tuple[list[bytes], Callable[[], None]]:
-        """Return a snapshot, and a function that verifies it by loading it. Any thread may call the function."""
+        """Return a snapshot, and a function that raises if it cannot be loaded. Any thread may call the function."""
 
     @abstractmethod
     def closing_snapshot(self, check_time: Callable[[], None]) -> list[bytes] | None:

@@ -234,7 +234,10 @@ def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: 
 
 
 def voters_are_founders(snapshot: Snapshot, roster: Roster) -> bool:
-    """Whether the snapshot's voters are exactly the group's initial voters, and no member has been removed."""
+    """Whether the snapshot's voters are exactly the group's initial voters, and no member has been removed.
+
+    The caller takes this to mean that no member was promoted.
+    """
     founders = set(roster.base_voters)
     removed = any(entry.address is None for entry in roster.entries)
     return not removed and not snapshot.outgoing and set(snapshot.voters) == founders
