@@ -50,7 +50,8 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
             raise OtherGroup(
                 f"the host at {address} has a group of its own under the same name, with its own data: nothing was "
                 "changed. To add the host without that data, start it with an empty directory, and either list all "
-                "members in its settings or pass --join. To keep the data, give that group another name in its settings",
+                "members in its settings or pass --join. To keep the data, give that group another name in its "
+                "settings",
                 id=id,
                 address=address,
             )
