@@ -52,7 +52,7 @@ class BareMember:
         self.sockets = [socket.create_connection(("127.0.0.1", port), timeout=10) for port in ports]
 
     def start(self, peers: int) -> None:
-        """Accept the peers' connections and start the host. Peers must connect in the order passed to `dial`."""
+        """Accept the peers' connections and start the event loop. Peers must connect in the order passed to `dial`."""
         accepted = [self.listener.accept()[0] for _ in range(peers)]
         for sock in [*self.sockets, *accepted]:
             sock.setblocking(False)
@@ -73,7 +73,7 @@ class BareMember:
         return each_call_ns(partial(self.host.call, kind), count)
 
     def close(self) -> None:
-        """Stop the host, and close its sockets and log."""
+        """Stop the event loop, and close the sockets and the log."""
         if self.host is not None:
             self.host.close()
         for sock in [*self.sockets, self.listener]:
@@ -108,11 +108,11 @@ class BareCluster:
         return [member.pid for member in self.members]
 
     def reads(self, count: int) -> Any:
-        """Time quorum rounds from Python, in nanoseconds."""
+        """Time `count` quorum reads called from Python, in nanoseconds."""
         return self.members[0].call("measure_python", READ, count)
 
     def writes(self, count: int) -> Any:
-        """Time durable writes from Python, in nanoseconds."""
+        """Time `count` durable writes called from Python, in nanoseconds."""
         return self.members[0].call("measure_python", WRITE, count)
 
     def compiled_reads(self, count: int) -> Any:

@@ -1,8 +1,8 @@
 """Compares durable writes with a three-member etcd cluster, in alternating rounds.
 
 Both clusters use the same machine and disk, and sync every write on a quorum before they reply. Each is driven over
-its own protocol by a C client with the same number of connections. For this load, etcd's fastest interface is the v2
-keys API, with gRPC as the fallback. The comparison is skipped if etcd or a load generator is not installed.
+its own protocol by a C client with the same number of connections. etcd's v2 keys API is fastest for this load, so gRPC
+is only used as a fallback. The comparison is skipped unless both etcd and a load generator are installed.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ H2LOAD = "h2load (of nghttp2; Debian's package is nghttp2-client)"
 
 
 def missing() -> str | None:
-    """Return the reason to skip all comparisons with etcd, or None."""
+    """Return why etcd cannot be benchmarked, or None if the required tools are installed."""
     absent = [] if shutil.which("etcd") else ["etcd"]
     if not shutil.which("h2load") and not shutil.which("wrk"):
         absent.append("h2load (or wrk)")
@@ -39,7 +39,7 @@ def missing() -> str | None:
 
 
 def missing_for_writes() -> str | None:
-    """Return the reason to skip `compare`, or None.
+    """Return why `compare` must be skipped, or None if it can run.
 
     A fair comparison needs gRPC or the v2 keys API, because etcd's JSON gateway is much slower.
     """

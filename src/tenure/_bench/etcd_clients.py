@@ -126,7 +126,7 @@ class Clients:
     def _h2load(self, method: Method, requests: int, connections: int, pipeline: int) -> Answers:
         body, log = self.directory / "request.grpc", self.directory / "requests.tsv"
         body.write_bytes(grpc_body(method, b"v" * self.payload_bytes))
-        log.unlink(missing_ok=True)  # h2load appends
+        log.unlink(missing_ok=True)  # h2load would append to an existing log
         line = [
             "h2load", f"-c{connections}", f"-m{pipeline}", f"-n{max(requests, connections)}", "-d", str(body),
             "-H", "content-type: application/grpc", "-H", "te: trailers", f"--log-file={log}",

@@ -112,6 +112,6 @@ def await_leader(ports: list[int], logs: dict[subprocess.Popen[bytes], Path]) ->
 
 
 def end(process: subprocess.Popen[bytes]) -> None:
-    """Kill a member; its data is thrown away anyway."""
+    """Kill a member. It needs no clean shutdown, since its data is discarded."""
     process.kill()
     process.wait()

@@ -60,8 +60,8 @@ class Effort:
 def compare(live: LiveCluster, peer: Clients, effort: Effort, *, grpc: bool) -> Iterator[Finding]:
     """Compare the rate and CPU cost of each kind of request.
 
-    etcd's own clients multiplex calls over one connection, which is cheaper for the server. So if gRPC is available,
-    extra rows measure both systems at the same concurrency but with fewer connections.
+    If gRPC is available, extra rows measure both systems at the same concurrency but with fewer connections. This
+    mimics etcd's own clients, which reduce the server's load by multiplexing calls over one connection.
     """
     port: int = live.on_leader("redis_port")
     client = Connection(("127.0.0.1", port), None, None, ANSWER_S)

@@ -1,4 +1,4 @@
-"""Measures the total throughput and idle overhead of many Raft groups that share three hosts."""
+"""Measures the total throughput and idle overhead of many Raft groups running in three processes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Python exports of `load.pyx`."""
+"""Re-exports the Python API of `load.pyx`."""
 
 # ruff: noqa: F401
 from tenure._bench.compiled import LOAD_READ as READ

@@ -1,9 +1,9 @@
 """Pins members to cores, so that both sides of a comparison run under the same conditions.
 
 Three members and their caller run about a dozen threads that wake each other. A context switch on the same core takes
-about a microsecond, but waking an idle core takes several microseconds, or tens in a virtual machine. Without pinning,
-the kernel may place the two clusters' threads differently and leave them there for seconds, so alternating between the
-clusters would not be enough to make the comparison fair.
+about a microsecond, but waking an idle core takes several microseconds, or tens in a virtual machine. Alternating
+between the two clusters does not cancel out this effect, because the kernel may place each cluster's threads
+differently and leave them there for seconds.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ __all__ = ["Placement", "anywhere", "apart", "own_cores", "together"]
 
 @dataclass(frozen=True, slots=True)
 class Placement:
-    """The cores that each member may run on, starting with the leader's."""
+    """The cores that each member may run on. The leader is listed first."""
 
     name: str
     cores: tuple[frozenset[int], ...]

@@ -104,7 +104,7 @@ def program(name: str) -> str | None:
 
 
 def missing() -> str | None:
-    """Return the reason to skip this comparison, or None."""
+    """Return why this comparison must be skipped, or None if it can run."""
     absent = [f"redis-{name}" for name in ("server", "benchmark") if program(name) is None]
     return f"Redis side by side: {' and '.join(absent)} not found" if absent else None
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 __all__ = ["run"]
 
-# Single rounds are noisy: the ratio for one read command has ranged from 0.76 to 1.30.
+# A single round is too noisy: for the same read command, throughput ratios ranged from 0.76 to 1.30.
 ROUNDS = 9
 TURNS_LIMIT_S = 7.0  # per kind of command
 READS = 30_000  # per round

@@ -1,8 +1,8 @@
 """Compares the latency of ReadIndex reads and durable writes with the skeleton, a baseline without Raft.
 
-The two are measured alternately on the same cores, each with a single caller. The callers are either both Python or
-both compiled, because Python takes a few microseconds between calls. In that time the event loops go back to sleep,
-which costs an extra wake-up.
+The two clusters are measured alternately on the same cores, each with a single caller. For fairness, the callers are
+either both Python or both compiled. Python takes a few microseconds between calls, during which the event loops go back
+to sleep, so each call costs an extra wake-up.
 
 The performance goals apply when the leader has its own core (`placement.apart`). The goals for reads also apply when
 all members share one core. Results without pinning are reported, but have no goal.
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Compared", "measure_rounds"]
 
-P50, P99 = ("p50", 0.5, 1.3, 1.6), ("p99", 0.99, 2.0, None)  # label, fraction, goal, floor
+P50, P99 = ("p50", 0.5, 1.3, 1.6), ("p99", 0.99, 2.0, None)  # label, fraction, target ratio, worst acceptable ratio
 WRITE_P50 = ("p50", 0.5, 1.2, 1.6)
 
 

@@ -1,4 +1,4 @@
-"""The Python exports of `skeleton.pyx`."""
+"""Re-exports the Python API of `skeleton.pyx`."""
 
 # ruff: noqa: F401
 from tenure._bench.compiled import SKELETON_READ as READ

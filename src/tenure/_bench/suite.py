@@ -57,7 +57,7 @@ class Effort:
     encryption_s: float
     apply_entries: int
     redis: redis.Load
-    rounds_limit_s: float  # no new round starts after this
+    rounds_limit_s: float  # the time limit for starting new rounds
 
 
 FULL = Effort(

@@ -166,7 +166,7 @@ def clock_cost_ns() -> float:
 
 
 def each_call_ns(call: Callable[[], object], count: int) -> array[int]:
-    """Time each call in nanoseconds. Each timing includes one clock reading."""
+    """Time each call in nanoseconds. Each timing includes the cost of one clock read."""
     clock = time.perf_counter_ns
     timings = array("q")
     append = timings.append

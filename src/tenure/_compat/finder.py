@@ -46,7 +46,7 @@ class MovedModules:
         """Let Python create an empty module."""
 
     def exec_module(self, module: ModuleType) -> None:
-        """Make `module` an alias of its replacement. If `MOVED` gives a tuple, copy in those modules' attributes."""
+        """Make `module` an alias of its replacement, or copy attributes into it if its `MOVED` entry is a tuple."""
         successors = MOVED[module.__name__]
         if isinstance(successors, str):
             sys.modules[module.__name__] = import_module(successors)

@@ -149,7 +149,7 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure.engine.wall_clock": "tenure.engine._runtime.wall_clock",
 }
 
-# Split modules that `mock.patch` must still work on, because an earlier release made them plain aliases.
+# Split modules that must keep supporting `mock.patch`, which worked in an earlier release where they were aliases.
 PATCHABLE = {"tenure.coordinator.keyvalue"}
 
 # Maps each old module's exported names to their current names.

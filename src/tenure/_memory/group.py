@@ -22,7 +22,7 @@ class Machine(Protocol):
     """The interface to the pure-Python or compiled state machine. Tickets identify requests that wait for a lock."""
 
     def now_ms(self) -> int:
-        """Return the group's time."""
+        """Return the current time on the group's clock."""
 
     def advance(self, by_ms: int) -> None:
         """Advance the group's clock."""
@@ -41,7 +41,7 @@ M = TypeVar("M", bound=Machine)
 
 
 class Group(Generic[M]):
-    """A thread-safe wrapper around a `Machine`. Each pending request has a notifier that signals its answer."""
+    """A thread-safe wrapper around a `Machine`. Waiting callers are notified when their requests are answered."""
 
     def __init__(self, machine: M) -> None:
         self.machine = machine

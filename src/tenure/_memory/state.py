@@ -23,7 +23,7 @@ JOURNAL_BYTES = 16 << 20
 
 
 class Item(NamedTuple):
-    """A key's value and expiry, and the store's version at the key's last change."""
+    """A key's value, its expiry time, and the version at which it last changed."""
 
     value: bytes
     expiry_ms: int

@@ -1,6 +1,6 @@
 """`Reopener`: reopens the member of an unshared store after a transient failure.
 
-When the member fails, a background thread reopens it and then exits. Shared stores do not use this module, because the
+When the member fails, a temporary background thread reopens it. Shared stores do not use this module, because the
 process that runs their member handles reopening.
 """
 

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 store: Store
-"""The project's store, shared by all its processes on a machine. Management commands open it on first use."""
+"""The store that the project's processes on one machine share. Management commands open it on first use."""
 
 __all__ = ["store"]
 

@@ -1,4 +1,4 @@
-"""`CacheLock`: redis-py's lock API on top of a store lock, as returned by `cache.lock`."""
+"""`CacheLock`: the object that `cache.lock` returns. It implements redis-py's lock API on top of a store lock."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ class CacheLock:
                 acquisition = Acquisition(Terms(backend, self._name, self._timeout_s), Block(Entry(), reenters=False))
                 try:
                     acquisition.take(now_s() + wait_s)
-                except BaseException:  # abandon the request, or a late grant would block others until it expired
+                except BaseException:  # the lock may still be granted later, and would block others until it expired
                     renewals().add(acquisition)
                     renewals().abandon(acquisition)
                     raise

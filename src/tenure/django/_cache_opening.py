@@ -23,7 +23,7 @@ unreachable: PerProcess[dict[object, TenureError]] = PerProcess(dict)
 
 
 def store_for_cache(location: Any, *, fails_open: bool) -> Store:
-    """Like `store_of`. If `fails_open` is set, a store known to be unreachable raises `Timeout` immediately."""
+    """Like `store_of`, but with `fails_open`, raise `Timeout` immediately if the store is known to be unreachable."""
     failed = unreachable.get()
     if failed and location in opened:  # `store_of` would block while another store is being opened
         return opened[location]

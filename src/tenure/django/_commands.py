@@ -16,7 +16,7 @@ MAY_STAY = ("runserver", "shell", "testserver")
 def is_short_command(command: list[str]) -> bool:
     """Whether `command` is one of Django's short-lived built-in commands, such as `migrate`.
 
-    Environment variables are no help here, since deployments run such commands in the server's environment.
+    Environment variables cannot identify these commands, because they run with the same environment as the server.
     """
     built_in = (*management.find_commands(str(Path(management.__file__).parent)), *OF_CONTRIB, *OTHERS)
     if command == ["--version"] or {"-h", "--help"}.intersection(command):
@@ -25,5 +25,5 @@ def is_short_command(command: list[str]) -> bool:
 
 
 def may_be_service(command: list[str]) -> bool:
-    """Whether `command` is an app's custom command, which could equally be a service or a short task."""
+    """Whether `command` is an app's custom command, and so might be a long-running service."""
     return bool(command) and not is_short_command(command) and not command[0].startswith((*MAY_STAY, "run_schedules"))

@@ -14,7 +14,7 @@ __all__ = ["hide_passwords"]
 
 
 class Url(str):
-    """A URL whose `repr` hides the password. Django's error reports only mask settings with secret-looking names."""
+    """A URL whose `repr` hides the password, since Django only masks settings whose names look sensitive."""
 
     __slots__ = ()
 
@@ -29,7 +29,7 @@ def hidden(value: Any) -> Any:
 
 
 def hide_passwords() -> None:
-    """Wrap the URLs in the settings in `Url`, so that error reports do not show their passwords."""
+    """Convert URL settings to `Url` objects, so that error reports do not show passwords."""
     if isinstance(value := hidden(getattr(settings, URL_VARIABLE, None)), Url):
         settings.TENURE_URL = value
     for params in settings.CACHES.values():

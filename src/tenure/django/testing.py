@@ -48,7 +48,7 @@ class Runner(DiscoverRunner):
     parallel_test_suite = ParallelSuite
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        isolate()  # the app has already done this, unless a script is running the tests
+        isolate()  # only needed when a script runs the tests; otherwise `TenureConfig` has already called it
         super().__init__(*args, **kwargs)
 
     def get_resultclass(self) -> type:

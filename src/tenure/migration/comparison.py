@@ -1,9 +1,8 @@
 """Compares target and source during `tenure import --follow`, so the switchover only has to check the latest writes.
 
-A sweep examines every key once. A key that changes afterwards, on either side, is examined again. Every key is
-therefore known to be equal, waiting to be examined, or a suspect (it differed when last examined). While clients are
-writing, a suspect may differ only because the target lags, so suspects are rechecked at the switchover, when the source
-is idle.
+A sweep examines every key once. A key that changes afterwards, on either side, is examined again. At any time, each key
+is either known to be equal, waiting to be examined, or a suspect (it differed when last examined). While clients are
+writing, a difference may just be replication lag, so suspects are rechecked at the switchover, when the source is idle.
 
 If there is no way to tell which keys changed, all results are discarded and a new sweep is needed.
 """
@@ -57,7 +56,7 @@ class Comparison:
     def __init__(
         self, source: Server, copier: Copier, replay: Replay, ttls: EarlyTtls, progress: Progress, *, check: bool
     ) -> None:
-        """If `check` is false, keys are only compared when `replay.exact` is false. TTLs are always adjusted."""
+        """With `check=False`, skip comparing keys while `replay.exact` is true, but still adjust their TTLs."""
         self.suspects: set[Address] = set()
         self._source = source
         self._target = copier.target
@@ -99,7 +98,7 @@ class Comparison:
         """Record the keys that `commands` wrote, and any other changes in the target. Must be called frequently."""
         for command in commands:
             if command[0].upper() == b"SWAPDB":
-                self._replay.exact = False  # keys with real TTLs changed database, and may expire unnoticed
+                self._replay.exact = False  # keys with running TTLs moved to another database and may expire unnoticed
             if (names := self._written.of(command)) is None:
                 self._void(f"a {command[0].decode(errors='replace')} command may have changed any key")
             else:
@@ -117,7 +116,7 @@ class Comparison:
         return names or []
 
     def _wait_for_member(self) -> None:
-        """Wait until the target has applied our writes and sent change notifications, which can trail the replies."""
+        """Wait until the target has applied our writes and sent their notifications, which can lag behind replies."""
         self._target.call(b"EXISTS", CHECKPOINT)
 
     def _touch(self, names: Iterable[bytes]) -> None:

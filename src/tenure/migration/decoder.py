@@ -245,7 +245,7 @@ def read_stream(decoder: Decoder, layout: int) -> Stream:
 
 
 def read_group(decoder: Decoder, layout: int) -> ConsumerGroup:
-    """Read a consumer group whose name has already been read."""
+    """Read a consumer group. The caller has already read its name."""
     last_id = decoder.stream_id()
     entries_read = decoder.length() if layout >= 2 else UNKNOWN_COUNT
     pending = {decoder.take(RAW_ID.size): (decoder.integer(8), decoder.length()) for _ in range(decoder.length())}

@@ -1,9 +1,9 @@
 """Restores the target's real TTLs before the switchover, except for keys that expire soon.
 
 During an import, TTLs are held so that keys cannot expire in the target (see `held_ttls`). Releasing them all at the
-switchover would block writers for a time proportional to the number of keys. However, a TTL only needs to be held close
-to its real expiry time, when a renewal may be in flight. Long TTLs are therefore released early, and held again shortly
-before they expire.
+switchover would block writers for a time proportional to the number of keys. To avoid that, long TTLs are released
+early and held again shortly before they expire. This is safe because a TTL only needs to be held close to its real
+expiry time, when a renewal may be in flight.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class EarlyTtls:
         self._periods: list[int] = []  # a heap of the keys of `_due`
 
     def adjust(self, database: int, keys: list[bytes]) -> list[bytes]:
-        """Hold the TTLs that expire soon, and release the rest. Returns the changed keys."""
+        """Hold the TTLs that expire soon, and release the rest. Returns the keys whose TTL was changed."""
         stored = self._target.require(database, [(b"PEXPIRETIME", key) for key in keys])
         current, changes = now_ms() // PERIOD_MS, {}
         for key, old in zip(keys, stored, strict=True):

@@ -35,8 +35,8 @@ def found_empty(
     roster = Roster(cluster_uuid(cluster), tuple(sorted(voters)), base_index=INDEX, share=share)
     driver = Driver(KeyValueMachine(), LEVEL_BYTES)
     driver.jump(after + 1)
-    # Record the feature level now, or the store would have to wait out a trial period before using the latest
-    # features. A leader skips that period for new stores, but only recognizes them by their version being 0.
+    # Record the feature level now, or the store could not use the latest features until a trial period had passed.
+    # A leader skips that period for a new store, but only if the store's data version is 0.
     driver.begin(KINDS)
     driver.record_level(KINDS)
     driver.apply(driver.take_entry())

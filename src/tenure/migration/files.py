@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @contextlib.contextmanager
 def new_file(path: Path, *, replace: bool) -> Iterator[IO[bytes]]:
-    """Yield a temporary file that becomes `path` if the block succeeds. Only its owner can read it."""
+    """Yield a temporary file, readable only by its owner, that becomes `path` if the block succeeds."""
     if path.exists() and not path.is_file():
         raise MigrationError(f"{path} is not a regular file: choose another name")
     if path.exists() and not replace:

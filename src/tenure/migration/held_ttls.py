@@ -27,7 +27,7 @@ def held(expires_ms: int) -> int:
 
 
 def released(expires_ms: int) -> int:
-    """Return the real expiry, whether or not it is held."""
+    """Return the real expiry time, undoing the offset if the TTL is held."""
     return expires_ms - HOLD_MS if HOLD_MS < expires_ms < HOLD_MS + HORIZON_MS else expires_ms
 
 

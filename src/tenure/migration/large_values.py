@@ -63,7 +63,7 @@ def write_in_parts(
 
 
 def in_same_slot(key: bytes) -> bytes:
-    """Return a prefix that contains `key`, such that any name with this prefix is in the key's Redis Cluster slot."""
+    """Return a prefix that contains `key`. Any name with this prefix has the same Redis Cluster slot as `key`."""
     if HASH_TAG.match(key):
         return key
     if key and b"}" not in key:

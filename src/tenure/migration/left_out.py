@@ -1,8 +1,8 @@
 """Tracks the keys that a copy skips, either on request or because the source or target is a multi-group store.
 
-A multi-group store exposes only database 0 to Redis clients. Rate limit and schedule records cannot be copied either,
-because the group that they belong in cannot be derived from their keys. Skipping those records or `cached` results only
-produces a note. Any other skipped key is reported as not copied, unless the operator excluded its database.
+A multi-group store exposes only database 0 to Redis clients, so other databases are skipped. Rate limit and schedule
+records are skipped too, because their keys do not show which group they belong to. Skipping those records or `cached`
+results only prints a note. Any other skipped key is reported as not copied, unless the operator excluded its database.
 """
 
 from __future__ import annotations

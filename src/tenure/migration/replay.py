@@ -1,8 +1,8 @@
 """`Replay`: applies the writes of a source to the target, each at most once.
 
 The checkpoint is the target's position in the source's replication stream. Each batch of writes is stored together with
-its checkpoint, in a transaction that WATCHes the checkpoint key. After a lost reply or a crash, the checkpoint
-therefore shows whether the batch took effect. A batch that is too large for the target is split in half. This may split
+its checkpoint, in a transaction that WATCHes the checkpoint key. That way, the checkpoint shows whether the batch took
+effect, even after a lost reply or a crash. A batch that is too large for the target is split in half. This may split
 one of the source's transactions, which is safe because no client uses the target yet.
 """
 
@@ -43,7 +43,7 @@ class Checkpoint(NamedTuple):
     database: int
 
     def encode(self) -> bytes:
-        """Return the stored form."""
+        """Serialize the checkpoint."""
         return " ".join(map(str, self)).encode()
 
     @classmethod
@@ -110,7 +110,7 @@ class Replay:
     def _apply(self, commands: list[tuple[list[bytes], int]]) -> None:
         reached, count = None, 0
         deleted: set[Address] = set()
-        losing_fields: set[Address] = set()  # Valkey adds a DEL when the last field has expired
+        losing_fields: set[Address] = set()  # Valkey also sends a DEL when a hash's last field expires
         for command, offset in commands:
             name = command[0].upper()
             if name == b"SELECT":

@@ -1,7 +1,7 @@
 """`Replica`: receives a server's dump and then its writes, using Redis's replication protocol (PSYNC).
 
-A server drops a replica that reads too slowly or stops acknowledging. A background thread therefore spools the writes
-to a temporary file and sends acknowledgements, even while the target is loading the dump or electing a leader.
+A server drops a replica that reads too slowly or stops acknowledging. To prevent that, a background thread spools the
+writes to a temporary file and sends acknowledgements, even while the target is loading the dump or electing a leader.
 """
 
 from __future__ import annotations
@@ -125,7 +125,7 @@ class Replica:
         self._resources.close()
 
     def stop_receiving(self) -> None:
-        """Make `commands` raise `Interrupted` after returning the commands already received."""
+        """Stop receiving. `commands` still returns the buffered commands, and then raises `Interrupted`."""
         self._closing.set()
 
     def request(self, replication_id: str | None, offset: int) -> bool:

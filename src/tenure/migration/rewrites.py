@@ -35,5 +35,5 @@ def without_limit(command: Command) -> Command:
         elif option == b"NOMKSTREAM":
             index += 1
         else:
-            break  # the entry's id; a later field may be named LIMIT
+            break  # stop at the entry's id, since a field after it may be named LIMIT
     return command

@@ -35,7 +35,7 @@ AWS_REGION = re.compile(r"\bdynamodb(?:-fips)?\.([a-z]+(?:-[a-z]+)+-\d+)\.")
 
 
 class Endpoint:
-    """A DynamoDB endpoint, with the credentials of an AWS profile or the SDK's default ones."""
+    """A DynamoDB endpoint. Credentials come from an AWS profile if given, or else from the SDK's defaults."""
 
     def __init__(self, url: str, profile: str | None, progress: Progress) -> None:
         self.url = url
@@ -103,7 +103,7 @@ def copy_tables(
     check: bool,
     allow_empty: bool = False,
 ) -> Report:
-    """Copy the tables with these names, or all tables, and close the endpoints."""
+    """Copy the named tables, or all tables if none are named. Closes both endpoints."""
     report = Report()
     with contextlib.closing(source), contextlib.closing(target):
         listing = source.pages("list_tables", "LastEvaluatedTableName", "ExclusiveStartTableName")
@@ -201,7 +201,7 @@ class TableCopy:
         self._key_types = key_types(self._table)
 
     def create(self) -> None:
-        """Create the table in the target unless it exists, and wait until it can be used."""
+        """Create the table if the target does not have it, and wait until the table is ready."""
         self._progress.begin(f"creating {self._name}")
         if self._describe_target() is None:
             request = {"ResourceArn": self._table["TableArn"], "expected": [UNKNOWN_OPERATION]}

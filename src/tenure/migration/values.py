@@ -41,7 +41,7 @@ class Collection:
 
 
 class Consumer(NamedTuple):
-    """A consumer of a stream, and the raw ids of the entries that it has not acknowledged."""
+    """A stream consumer. `pending` holds the raw ids of its unacknowledged entries."""
 
     seen_ms: int
     pending: list[bytes]
@@ -69,7 +69,7 @@ class Stream:
     groups: dict[bytes, ConsumerGroup]
 
     def entries(self) -> Iterator[tuple[StreamId, list[bytes]]]:
-        """Yield each entry's id, and its alternating fields and values."""
+        """Yield each entry as `(id, [field, value, ...])`."""
         for base, listpack in self.nodes:
             base_ms, base_sequence = RAW_ID.unpack(base)
             node = elements_of(listpack)
@@ -123,7 +123,7 @@ def size_bytes(value: Value) -> int:
 
 
 def field_expiries(value: Value) -> dict[bytes, int]:
-    """Return the field expiries of a hash; empty for other types."""
+    """Return a hash's field expiry times, or an empty dict for any other type."""
     return value.field_expiries if isinstance(value, Collection) else {}
 
 

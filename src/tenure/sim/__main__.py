@@ -37,7 +37,7 @@ def seeds(text: str) -> range:
 
 
 def assignments(changes: list[str]) -> dict[str, int]:
-    """Parse `--set` options, such as `drop_ppm=1000`, into new values for a profile's fields."""
+    """Parse `--set` options, such as `drop_ppm=1000`, into overrides for profile fields."""
     fields = {field.name for field in dataclasses.fields(Profile)}
     values = {}
     for change in changes:

@@ -36,7 +36,7 @@ RULES: dict[str, str] = {
 
 
 class Log(NamedTuple):
-    """A non-empty log: the founding entry that it begins with, and its last term."""
+    """A non-empty log, represented by its first (founding) entry and its last term."""
 
     group: tuple[int, int, int]  # founder, term, incarnation
     term: int
@@ -145,7 +145,7 @@ class Rules:
             yield from self.receive(state, message)
 
     def stand(self, state: State, at: int) -> Iterator[Step]:
-        """Member `at` becomes a candidate and asks for votes."""
+        """Make member `at` a candidate, and send its vote requests."""
         me = state.members[at]
         if me.role == LEADER or me.lost or (me.log is None and at != 0 and "all" not in self.without):
             return
@@ -159,7 +159,7 @@ class Rules:
         )
 
     def elect(self, state: State, at: int) -> Iterator[Step]:
-        """Candidate `at` becomes leader, if it has enough votes."""
+        """Make candidate `at` the leader, if it has enough votes."""
         me = state.members[at]
         if me.role != CANDIDATE:
             return
@@ -203,7 +203,7 @@ class Rules:
     def founding_ask(self, state: State, me: Member, message: Message) -> State:
         """Handle a request for a founding vote.
 
-        A member that has a log refuses. The refusal tells a blank candidate that its own disk was lost.
+        A member that has a log refuses. If the candidate is `blank`, it then concludes that it has lost its disk.
         """
         at, from_ = message.to, message.from_
         if me.log is not None:
@@ -217,11 +217,11 @@ class Rules:
         return changed(state, at, me, Message("vote", at, from_, message.term, message.life))
 
     def takes_part(self, me: Member) -> bool:
-        """Whether the member may take part in a group that has entries."""
+        """Whether the member may vote and accept entries in an existing group."""
         return not (me.blank or me.lost) or "blank" in self.without
 
     def ask(self, state: State, me: Member, message: Message) -> State:
-        """Handle a vote request by Raft's usual rule, if the member may take part."""
+        """Handle an ordinary Raft vote request. The vote is only granted if `takes_part` is true."""
         at, from_ = message.to, message.from_
         if not self.takes_part(me):
             return changed(state, at, me._replace(lost=True, role=FOLLOWER))

@@ -17,7 +17,7 @@ LACKS = "the holder of a grant has not received what was applied elsewhere"
 UNSTORED = "committed without a majority of disks"
 STALLS = "commits wait for holders of grants for too much of the time"
 
-# The base profile has readers on every member. Pre-vote and quorum checks are off, so they cannot prevent elections.
+# The base profile has readers on every member. Pre-vote and check-quorum are off, since they could prevent elections.
 _READ = Profile(
     grants_wanted_ns=10 * S,
     pre_vote=False,

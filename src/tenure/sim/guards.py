@@ -44,7 +44,7 @@ WITH_GUARD_SEEDS = 8
 
 @dataclass(frozen=True)
 class Elsewhere:
-    """A hazard that cannot be simulated, with an explanation and the tests that cover it instead."""
+    """A hazard that cannot be simulated. Records the reason, and the tests that cover the hazard instead."""
 
     hazard: str
     reason: str

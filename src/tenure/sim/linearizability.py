@@ -42,7 +42,7 @@ class Verdict(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """Shows why a key's history is not linearizable: no valid order lets `stuck` take effect before it returned.
+    """Shows why a key's history is not linearizable: the operation `stuck` does not fit into any valid order.
 
     Every order that the search tried failed at `stuck` or at an earlier operation.
     """

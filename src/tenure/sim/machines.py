@@ -60,12 +60,12 @@ class Read:
 
 
 Request: TypeAlias = Write | Read
-Machine: TypeAlias = StateMachine  # the name used in the first release
+Machine: TypeAlias = StateMachine  # the former name, kept for compatibility
 
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A form of `Refused` that compares by message and details."""
+    """A `Refused` error as a value. Two refusals are equal if their messages and details match."""
 
     said: bytes
 
@@ -74,7 +74,7 @@ Answered: TypeAlias = "bytes | Refusal | None"
 
 
 def comparable(answer: Answer) -> Answered:
-    """Convert an answer to the form that is stored and compared."""
+    """Convert a `Refused` error to a `Refusal`, so that results can be compared."""
     return Refusal(refusal_to_bytes(answer)) if isinstance(answer, Refused) else answer
 
 
@@ -152,7 +152,7 @@ def state_of(value: object, depth: int = 0, other: Callable[[object], object] | 
 
 
 def can_be_asked(method: Any) -> bool:
-    """Whether `method` can be called without arguments. If not, it just happens to have the same name as a hook."""
+    """Whether `method` can be called without arguments. A method that needs arguments is not treated as a hook."""
     try:
         inspect.signature(method).bind()
     except (TypeError, ValueError):

@@ -44,7 +44,7 @@ UNLIMITED = 15
 
 @dataclass(frozen=True)
 class World:
-    """The bounds of a search: the members, and a budget for each kind of event. A budget may be UNLIMITED."""
+    """The bounds of a search: the members, and how often each kind of event may occur (possibly UNLIMITED)."""
 
     idea: str
     members: int = 3
@@ -70,8 +70,8 @@ class World:
     # Whether followers may delay applying committed entries.
     slow_apply: bool = False
     grants: int = 0  # how many grants leaders may give
-    # Whether only learners get grants. A learner stands in for a voter whose vote is not needed to elect a leader, as
-    # can happen in a group of five.
+    # Whether only learners get grants. The learner then models a voter that is left out of an election, as can happen
+    # in a group of five.
     only_learners_hold: bool = False
 
 
@@ -104,7 +104,7 @@ class Result:
     trace: Trace
 
     def explain(self) -> str:
-        """Describe the trace to the violation, with the members that each step changed."""
+        """Describe the steps that lead to the violation, and how each step changed the members."""
         return "\n".join(told(self.trace))
 
 

@@ -4,8 +4,8 @@ A `Profile` is immutable, so use `dataclasses.replace` to derive a variant. All 
 parts per million or percent), which makes a run exactly reproducible from its profile and seed.
 
 `random_profile` generates a profile from a seed, varying the number of members, the fault rates, the disk speed and the
-message loss. Each seed enables only some kinds of fault, because some bugs need two kinds together, while others are
-masked by a particular kind.
+message loss. Each seed enables a random subset of the fault types, because some bugs only appear when two types are
+combined, while others only appear when a particular type is absent.
 """
 
 from __future__ import annotations
@@ -159,14 +159,14 @@ class Profile:
     disk_failure_every_ns: int = 0
     clock_jump_every_ns: int = 0  # forward jumps
     change_every_ns: int = 0  # membership changes
-    wipe_every_ns: int = 0  # a voter loses its disk, if the group can tolerate that (requires `founding`)
+    wipe_every_ns: int = 0  # erases a voter's disk, if the group can survive the loss (requires `founding`)
     # These two faults copy a member's directory and restart the member from the copy. Only scripted runs use them.
     copy_every_ns: int = 0
     put_back_every_ns: int = 0
-    replace_every_ns: int = 0  # an operator replaces a voter that lost its disk with a spare
-    # A large frame delays the messages queued after it. The links are chosen in the same way as for a partition.
+    replace_every_ns: int = 0  # a spare node replaces a voter whose disk was lost
+    # On a slow link, a large frame delays the messages behind it. Links are chosen in the same way as for a partition.
     slow_link_every_ns: int = 0
-    damage_every_ns: int = 0  # a voter's log loses its tail, if the group can tolerate that (requires `founding`)
+    damage_every_ns: int = 0  # truncates a voter's log, if the group can survive the loss (requires `founding`)
     fault_min_ns: int = 50 * MS
     fault_max_ns: int = 3 * S
     pause_min_ns: int = 20 * MS  # duration of a pause or clock failure
@@ -196,7 +196,7 @@ class Profile:
     grant_wait_percent: int = 0
     store: bool = False  # run the real key-value store instead of simple registers
     observers: bool = False  # add watchers and lock holders
-    began_ns: int = 0  # the wall clocks' Unix time at the start
+    began_ns: int = 0  # the Unix time at which the simulated wall clocks start
     # The mean interval between sudden adjustments of each wall clock, or 0 for none. Only used with `store`.
     wall_step_every_ns: int = 0
     wall_step_max_ns: int = 0
@@ -476,7 +476,7 @@ class _Random:
 
 
 def _founding_settings(seed: int, drawn: Profile) -> dict[str, object]:
-    """Draw the founding and lost-disk settings from a separate random stream."""
+    """Draw the settings for group creation and disk loss, using a separate random stream."""
     rng = _Random(seed ^ 0x9E3779B97F4A7C15)
     if not rng.hit(75):
         return {}

@@ -1,4 +1,4 @@
-"""Defines `Scenario`, a simulation that is designed to fail when one guard is disabled, and helpers to build one."""
+"""`Scenario` and its helpers. A scenario is a simulation that is designed to fail when one guard is disabled."""
 
 from __future__ import annotations
 

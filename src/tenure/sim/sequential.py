@@ -5,7 +5,7 @@ state, and a step function that maps a state and a request to the next state and
 
 It uses Wing and Gong's algorithm, with Lowe's memoization of visited states. The search builds a sequential order one
 operation at a time. An operation can come next if it was called before any remaining operation returned, and the model
-produces its recorded result. If the log order is known, the search tries it first. That affects only the running time.
+produces its recorded result. If the order in the Raft log is known, it is tried first, purely as an optimization.
 
 A client that pipelines requests expects them to take effect in the order sent, although their intervals overlap.
 `Asked.turn` records that order.
@@ -116,7 +116,7 @@ class Search:
         self.earlier = self.earlier_requests()
 
     def earlier_requests(self) -> list[int]:
-        """Map each operation to the index of the same client's previous answered request, or to `len(operations)`."""
+        """Return, for each operation, the index of its client's previous answered one (`len(operations)` if none)."""
         size = len(self.operations)
         earlier = [size] * size
         last: dict[int, int] = {}

@@ -8,9 +8,9 @@ The method is delta debugging (Zeller and Hildebrandt, 2002) over the recorded s
 and keep the smaller schedule if it still fails in the same way. That means breaking the same invariant, exceeding the
 same liveness limit, or again producing a non-linearizable history. The lease safety invariants all count as one.
 
-If the original run only fails because guards are off, each smaller schedule must also pass with the guards on. If a
-liveness failure occurs even with the guards on, its client calls are kept, since a run without calls trivially makes no
-progress. Every candidate is replayed, so the result is guaranteed to fail.
+If the original run only fails because guards are off, each smaller schedule must also pass with the guards on. If the
+run fails a liveness check even with the guards on, client calls are not removed, since a run without calls would fail
+that check trivially. Every candidate is replayed, so the result is guaranteed to fail.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ class Shrinking:
     max_runs: int
     deadline: float
     runs: int = 0
-    guarded: bool = False  # the schedule passes with its guards on, and smaller ones must too
+    guarded: bool = False  # whether the original passes with all guards on; if so, smaller schedules must too
     on_progress: Callable[[Shrinking], None] | None = field(default=None, repr=False)
 
     @property
@@ -111,7 +111,7 @@ class Shrinking:
         return self.runs >= self.max_runs or time.monotonic() > self.deadline
 
     def attempt(self, schedule: Schedule) -> bool:
-        """Replay `schedule`. If it reproduces the failure, truncate it at that point and keep it as `smallest`."""
+        """Replay `schedule`. If the failure recurs, keep the schedule up to that point as `smallest`."""
         if self.exhausted:
             raise Exhausted
         self.runs += 1

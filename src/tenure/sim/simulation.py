@@ -1,4 +1,4 @@
-"""`Simulation`: runs the real Raft core in a simulated cluster from one seed, and checks the result.
+"""`Simulation`: runs the real Raft core in a seeded, simulated cluster, and checks the result.
 
     report = Simulation(seed=7, profile=PROFILES["swarm"]).run(operations=20_000)
     assert report.ok, report.explain()

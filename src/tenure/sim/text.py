@@ -142,7 +142,7 @@ def fate_line(fate: Fate) -> str:
 
 
 def line(one: Fault | Call | Fate) -> str:
-    """Format any decision."""
+    """Format a fault, client call or message fault as one line."""
     if isinstance(one, Fault):
         return fault_line(one)
     return call_line(one) if isinstance(one, Call) else fate_line(one)

@@ -40,11 +40,11 @@ class Declared:
     takes_part: bool = False
 
     def is_active(self) -> bool:
-        """Whether a real process would run this schedule."""
+        """Whether this schedule would be running outside the sandbox."""
         return self.takes_part and not (self.loop is not None and self.loop.is_closed())
 
     def needs_callers_loop(self) -> bool:
-        """Whether the job runs on the calling thread's event loop. If so, a blocking wait for the job deadlocks."""
+        """Whether the job runs on the calling thread's event loop, in which case blocking on the job would deadlock."""
         return self.loop is not None and self.loop is asyncio._get_running_loop()
 
 

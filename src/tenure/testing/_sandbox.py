@@ -98,7 +98,7 @@ class Sandbox:
             self._first_states.setdefault(feed, feed.state)
 
     def _end_test(self) -> None:
-        """Stop the test's schedules and outages, because shared fixtures may still need the store afterwards."""
+        """Stop the test's schedules and end its outages, so that shared fixtures can still use the store."""
         self._scheduler.end_test()
         self._backend.outages = 0
 

@@ -2,7 +2,7 @@
 
 The members behave as in production, except that they start faster: the first member campaigns as soon as it can reach
 the others, without waiting for an election timeout. A leader that is stopped gracefully transfers leadership
-immediately. If it is stopped abruptly, the others must wait out its lease before electing a new leader, as usual.
+immediately. If the leader is stopped abruptly, the others wait for its lease to expire before electing a new one.
 """
 
 from __future__ import annotations

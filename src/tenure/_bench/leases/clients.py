@@ -42,7 +42,7 @@ REPLY_LIMIT_S = 20.0
 
 
 class Exchange(NamedTuple):
-    """A request, its port, and the expected prefix and suffix of its reply."""
+    """A request, the port to send it to, and the expected prefix and suffix of the reply."""
 
     port: int
     request: bytes
@@ -63,7 +63,7 @@ def ask(connection: socket.socket, exchange: Exchange) -> None:
 
 @contextlib.contextmanager
 def connected(exchange: Exchange) -> Iterator[Callable[[], None]]:
-    """Open a connection, and yield a function that performs the exchange on it."""
+    """Open a connection, and yield a function that sends the request and checks the reply."""
     with without_nagle(socket.create_connection((HOST, exchange.port), REPLY_LIMIT_S)) as connection:
         yield partial(ask, connection, exchange)
 

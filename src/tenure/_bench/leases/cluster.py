@@ -51,7 +51,7 @@ def lacking_extra(call: str) -> str | None:
 
 
 def wait_until(condition: Callable[[], object], what: str) -> None:
-    """Poll `condition`. Raises `TimeoutError` if it stays false."""
+    """Poll until `condition` is true. Raises `TimeoutError` after `WAIT_LIMIT_S`."""
     deadline = time.monotonic() + WAIT_LIMIT_S
     while not condition():
         if time.monotonic() > deadline:
@@ -60,7 +60,7 @@ def wait_until(condition: Callable[[], object], what: str) -> None:
 
 
 class Cluster:
-    """A cluster in which member 1 leads and serves the reads. Use it as a context manager.
+    """A cluster in which member 1 is the leader and serves all reads. Works as a context manager.
 
     Attributes:
         leader: member 1.

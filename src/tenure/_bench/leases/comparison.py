@@ -34,11 +34,11 @@ ONE_CALLER = Load("one caller")
 MANY_CALLERS = Load("64 callers", callers=64, rate=1000)
 BESIDE_WRITERS = MANY_CALLERS._replace(name="beside writers", has_writers=True)
 WRITERS = Load("writers", callers=16, rate=500)
-# `MANY_CALLERS` is only a baseline that shows how much the writers in `BESIDE_WRITERS` slow down reads, so one delay
-# is enough.
+# The network delays to test for each load. One is enough for `MANY_CALLERS`, which only serves as the baseline for
+# `BESIDE_WRITERS`.
 DELAYS_OF = {ONE_CALLER: DELAYS_MS, MANY_CALLERS: (1,), BESIDE_WRITERS: DELAYS_MS}
 ROUNDS_LIMIT_S = 150.0  # a slow machine gets fewer rounds
-# The number of times that the relay's round-trip time is sampled after each single-caller row.
+# How many relay round trips to time after each single-caller measurement.
 ROUND_TRIPS = 5
 
 
@@ -53,7 +53,7 @@ FULL, SHORT = Size(5, 0.5), Size(1, 0.04)
 
 
 def run(size: Size, directory: Path | None, report: Callable[[str, float], None]) -> Comparison:
-    """Measure all rows, then record a leader being cut off. `report` receives the next step and the fraction done."""
+    """Run the latency benchmarks, then the partition test. `report` receives the next step and the fraction done."""
     began = time.monotonic()
     calls = [call for call in CALLS if lacking_extra(call) is None]
     rows = [Row(call, load, delay_ms) for load, delays in DELAYS_OF.items() for call in calls for delay_ms in delays]

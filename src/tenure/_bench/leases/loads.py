@@ -1,4 +1,4 @@
-"""Load generators. They time calls individually, so each timing includes one clock reading."""
+"""Load generators. Calls are timed individually, so each timing includes the cost of one clock read."""
 
 from __future__ import annotations
 

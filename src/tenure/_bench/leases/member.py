@@ -1,4 +1,4 @@
-"""A member for the lease comparison, with the measurements that must run in its process."""
+"""A cluster member for the lease benchmark, and the measurements that must run in the member's process."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Plots the lease comparison: latency against delay, and the timeline of a leader that is cut off."""
+"""Plots the lease benchmark: latency against network delay, and the timeline of a partitioned leader."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The results of the lease comparison, with their goals and JSON form."""
+"""The lease benchmark's results, their performance goals, and their conversion to JSON."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ class Comparison:
 
     @property
     def findings(self) -> list[Finding]:
-        """The results that have a goal."""
+        """The results that are checked against a performance goal."""
         sides = [row.lease for row in self.rows if row.load.has_writers]
         calls, asked = sum(side.calls for side in sides), sum(max(side.misses, side.rounds) for side in sides)
         goal = MAX_PERCENT_WITH_MESSAGES

@@ -29,7 +29,7 @@ ATTEMPTS = 5
 
 @dataclass(frozen=True, slots=True)
 class Timeline:
-    """The reads and writes around one network cut, in order. `term` is the cut-off leader's term."""
+    """The reads and writes recorded around one network partition, in order. `term` is the old leader's term."""
 
     term: int
     cut_ns: int
@@ -38,7 +38,7 @@ class Timeline:
     writes: Sequence[Write]
 
     def ms(self, instant_ns: int) -> float:
-        """Convert an instant to milliseconds after the cut."""
+        """Convert a timestamp to milliseconds since the partition began."""
         return round((instant_ns - self.cut_ns) / 1e6, 3)
 
     @property
@@ -61,7 +61,7 @@ class Timeline:
 
     @property
     def events_ms(self) -> dict[str, float]:
-        """The time of each event, in milliseconds after the cut. For the last lease read, its start time is used."""
+        """When each event happened, in ms since the partition began. The last lease read is listed by start time."""
         first_write = next(write for write in self.writes if write.term > self.term)
         expiry_ns = max(read.lease_expiry_ns for read in self.reads if read.ended_ns < self.reconnected_ns)
         return {
