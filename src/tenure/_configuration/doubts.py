@@ -1,4 +1,4 @@
-"""Warns about likely mistakes in a configuration that still works.
+"""Warns about settings that are valid but are probably mistakes.
 
 Warnings are logged unless the caller collects them, as tenure's Django checks do. A warning never includes a value,
 since any value could be a secret.

@@ -3,8 +3,8 @@
 Commands are often run with a server's environment variables but without its data volume. If such a command started the
 member, the leader would assume a lost disk, accept the empty member as a replacement, and then reject the real one.
 
-However, `tenure run-schedules` may host one of a new group's first members, so it does start the member if no peer
-reports an existing group. Since the peers might just be down, this start is *tentative*: a marker file says that the
+`tenure run-schedules` is an exception, because it may run a founding member of a new group. It starts the member if no
+peer reports an existing group. Since the peers might just be down, this start is *tentative*: a marker file says the
 directory still counts as empty, and the member is closed if an existing group turns up. The marker is removed once the
 new group has formed or a server opens the directory.
 """
@@ -46,7 +46,7 @@ TOO_LATE = {"lost_disk", "copied", "outside", "removed"}  # these notices mean t
 
 
 class EmptyMember(NamedTuple):
-    """The local member of a multi-member group, whose directory was found empty."""
+    """A local member that has peers but an empty data directory."""
 
     directory: str
     id: int
@@ -75,7 +75,7 @@ class EmptyMember(NamedTuple):
 
 
 def group_member(value: Value | None, options: Mapping[str, Any]) -> tuple[str, MemberArguments] | None:
-    """Return the directory and arguments that `tenure.open` would use. None if there is no local member with peers."""
+    """Return the directory and arguments that `tenure.open` would use, or None unless it opens a member with peers."""
     with doubts.collected():  # discard the warnings, which `tenure.open` will log
         if not isinstance(location := location_of(value), Directory | SettingsFile):
             return None
@@ -127,7 +127,7 @@ class Guard:
         mark = Path(member.directory, TENTATIVE)
         with probe, contextlib.suppress(Closed):
             while mark.exists():
-                # Probe first, so that a member that helped create the group already has a nonzero term in `status`.
+                # Probe before reading the status, or a founding member could seem to be at term 0 in an existing group.
                 sees_group = probe.sees_group()
                 with contextlib.suppress(Timeout):  # another process is taking over the member
                     status = store.engine.status()

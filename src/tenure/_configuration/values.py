@@ -1,8 +1,8 @@
 """Parses the first argument of `tenure.open` into a store location. Parsing a URL loads no compiled code.
 
-Earlier releases treated any string as a directory. A value passed by the program is therefore still a directory unless
-it is clearly something else. An existing directory with a member's data always wins, whatever its name. `TENURE_URL` is
-checked more strictly, because a typo there must not silently create an empty store.
+Earlier releases treated any string as a directory, so a value passed by the program still counts as one unless it is
+clearly something else. An existing directory with a member's data is always accepted, whatever its name. `TENURE_URL`
+is checked more strictly, because a typo there must not silently create an empty store.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ class Directory:
 
 
 class AnchoredPath(str):
-    """`TENURE_URL` resolved against a project folder. The type makes the path recognisable in any working directory."""
+    """Marks a path as `TENURE_URL` joined to a project folder, so that it is recognised from any working directory."""
 
     __slots__ = ()
 

@@ -44,7 +44,7 @@ class ResponseBody(io.RawIOBase):
         return True
 
     def write(self, data: Any) -> int:
-        """Send bytes, and renew the request's time limit."""
+        """Send bytes and renew the request's deadline."""
         self._allow(SNAPSHOT_S)
         return self._handler.wfile.write(data)
 

@@ -203,7 +203,7 @@ class AdminClient:
                 return checked_answer(address, status, answer)
             except NotLeader as error:
                 leader = error.details.get("admin")
-                # The member that redirected us wants to avoid becoming leader, so pass on its suggested target.
+                # The redirecting member does not want to become leader, so send its suggested target to the leader.
                 if request is not None and "target" in error.details:
                     request = {**request, "target": error.details["target"]}
                 if not isinstance(leader, str):

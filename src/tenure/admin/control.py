@@ -50,8 +50,8 @@ class MemberControl:
         Args:
             engine: the member's engine. The membership is read-only unless the engine implements `Members`.
             admins: the configured admin addresses, by member id.
-            places: admin addresses by peer address. Used for a member that lost its disk and rejoined at the same
-                address under a new id.
+            places: maps peer addresses to admin addresses. Used for a member that lost its disk and rejoined at the
+                same address under a new id.
             cluster: a function that returns the cluster details that a new host needs to join. See `tenure.cli.join`.
             peers: the configured peer addresses, by member id. Used to find the original id of a replaced member.
         """
@@ -126,7 +126,7 @@ class MemberControl:
                 raise NotLeader("no leader is known")
             return {"leader": leader}
         if self._host is None and target is not None and target == self._engine.member_id == self._engine.leader:
-            return {"leader": target}  # the target already leads
+            return {"leader": target}  # the target is already the leader
         with self._slot():
             logger.info(
                 "%s requested a leadership transfer; target: %s",
@@ -225,7 +225,7 @@ def move_leaders(leaders: Leaders, target: int | None, *, spread: bool) -> dict[
 
 
 def change(engine: Members, changes: list[MemberChange], timeout: float) -> Membership:
-    """Apply a single change with the matching engine call, or several as one joint change."""
+    """Apply membership changes. A single change uses its own engine method; several form one joint change."""
     if len(changes) > 1:
         return engine.change_members(changes, timeout=timeout)
     single = changes[0]

@@ -104,7 +104,7 @@ def ask_for_run(groups: Groups, request: Mapping[str, Any], client: str) -> dict
 
 
 def revoke_lock(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
-    """Revoke a lock, a role or a permit, if it still has this `token`."""
+    """Revoke a lock, role or permit if its fencing token still matches the request's `token`."""
     wire.fields(request, "id", "token")
     name, token, deadline = hex_field(request, "id"), number_field(request, "token", MAX_TOKEN), now_s() + ASKING_S
     logger.info(

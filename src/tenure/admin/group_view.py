@@ -30,7 +30,7 @@ REUSE_S = 0.5  # how long a report is cached for all viewers
 WAIT_S = 0.8
 TIMEOUT_S = 2.0
 STALE_S = 5.0
-SUCCESSIONS = ("leader_lost", "handed_over")  # the new leader records lease lapses with these causes
+SUCCESSIONS = ("leader_lost", "handed_over")  # causes of lease lapses that the new leader records
 WITH_NAMES = ("problems", "schedules")
 NO_ADDRESS = "Its admin address is not known. Open that member's own admin page to see its metrics."
 
@@ -111,7 +111,7 @@ class GroupView:
                     f"Requests from this machine to its admin address {member['admin']} reach another member."
                 )
             else:
-                # Other members may send us key names over loopback, but the page's viewer may not be authorized.
+                # Reports fetched over loopback can include key names, which the viewer may not be allowed to see.
                 member["report"] = {name: value for name, value in answer.items() if name not in WITH_NAMES}
         reports = [member["report"] for member in members.values() if "report" in member]
         stopped = [

@@ -24,7 +24,7 @@ __all__ = ["Leaders", "take_snapshots"]
 T = TypeVar("T")
 U = TypeVar("U")
 
-AT_A_TIME = 16  # groups handled concurrently; each mostly waits for the network or the disk
+AT_A_TIME = 16  # how many groups to handle at once; the work is mostly waiting for I/O
 
 
 class Leaders:
@@ -52,7 +52,7 @@ class Leaders:
         """Hand over every group that this host leads.
 
         If one other host already leads every group, raise `NotLeader` to redirect the request there. The error suggests
-        a third host as `target`, because the local host may be about to be paused.
+        a third host as `target`, because the operator may be about to pause the local host.
         """
         leaders = Counter(self.current())
         if len(leaders) == 1 and self._own_id not in leaders:
@@ -86,7 +86,7 @@ class Leaders:
         return [number for number, leader in enumerate(self.current()) if leader == self._own_id]
 
     def _move(self, targets: Mapping[int, int | None]) -> None:
-        """Transfer leadership. `targets` maps a group's number to its new leader; None picks the most suitable."""
+        """Transfer leadership. `targets` maps each group number to a new leader, or to None for the best candidate."""
         groups = self._engine.groups
 
         def move(number: int) -> None:

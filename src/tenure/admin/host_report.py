@@ -74,7 +74,7 @@ def summed(histograms: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
 
 
 def read_counts_of(groups: Sequence[GroupEngine]) -> dict[str, dict[str, int]]:
-    """Return the lease hits and misses for this process's Python code and for DynamoDB clients."""
+    """Return the lease hits and misses, counted separately for local Python calls and DynamoDB requests."""
     python = column_sums(group._core.fence.read_counts() for group in groups)
     dynamodb = column_sums((group._dynamodb_reads.hits, group._dynamodb_reads.misses) for group in groups)
     return {

@@ -19,10 +19,10 @@ __all__ = ["NOT_SHARED", "SHARE_MARK", "invitation_of"]
 
 # Settings that concern only one machine, or that each operator must choose explicitly.
 NOT_SHARED = frozenset({"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", "secret", *CREDENTIAL_FILES})
-# Older releases reject these settings, so an invitation omits any that still have the default listed here.
+# Older releases reject these settings as unknown, so each is left out if it still has the default listed here.
 NEWER_DEFAULTS = (("eviction_policy", "noeviction"), ("evictable_databases", ()), ("apply_limit_s", 10.0))
-# A dummy setting, added when the cluster is one group of a larger store. Older releases must not join, because they
-# would mistake the group for a whole store. An unknown setting makes them reject the invitation.
+# A dummy setting, added when the cluster is one group of a larger store. Older releases would mistake the group for a
+# whole store. They reject invitations with unknown settings, so this one keeps them from joining.
 SHARE_MARK = "group"
 
 

@@ -74,7 +74,7 @@ class Latencies:
 
 
 class LeaseReadProbe:
-    """Builds a latency histogram from synthetic lease reads. Timing a real read would cost more than the read."""
+    """Builds a latency histogram from synthetic lease reads, since timing a read costs more than the read itself."""
 
     def __init__(self, try_lease_read: Callable[[], int | None]) -> None:
         self._try_lease_read = try_lease_read
@@ -83,7 +83,7 @@ class LeaseReadProbe:
         self._sum_ns = 0
 
     def sample(self) -> dict[str, Any]:
-        """Measure a few more reads if this member holds the lease. Returns the histogram of all reads so far."""
+        """Time a few reads if this member holds the lease, then return the histogram of all reads timed so far."""
         read, clock, timer_ns = self._try_lease_read, time.perf_counter_ns, timer_cost_ns()
         with self._lock:
             for _ in range(PROBES):

@@ -148,7 +148,7 @@ class MemberReport:
         return fields
 
     def peers(self) -> list[dict[str, Any]]:
-        """Return the state of each peer connection, or an empty list if the engine does not report it."""
+        """Return the state of each peer connection, or an empty list if the engine does not list its peers."""
         list_peers: Callable[[], Sequence[PeerInfo]] = getattr(self.coordinator.engine, "peers", tuple)
         return [dataclasses.asdict(peer) | {"for_s": round(peer.for_s, 3)} for peer in list_peers()]
 
@@ -177,7 +177,7 @@ class MemberReport:
         return self.coordinator.engine.state is State.LEADER
 
     def notices(self) -> list[dict[str, Any]]:
-        """Return this member's current notices, or an empty list if it is closed."""
+        """Return this member's current notices, or an empty list if the member is closed."""
         try:
             return notices_json((*self.coordinator.engine.status().notices, *self._own_notices()))
         except TenureError:
@@ -195,7 +195,7 @@ class MemberReport:
 
 
 def status_for(report: MemberReport, *, shows_names: bool) -> dict[str, Any]:
-    """Return a member's status. Pass `shows_names` to add problem details if the client is allowed to see keys."""
+    """Return a member's status. `shows_names` adds problem details, and is only for clients allowed to see keys."""
     status = report.status()
     if shows_names and "problems" in status:
         with contextlib.suppress(TenureError):  # the member was closed during the request

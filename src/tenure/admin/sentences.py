@@ -129,15 +129,15 @@ def newest_members(reports: Iterable[dict[str, Any]]) -> dict[str, set[int]]:
 
 
 def is_outside(report: dict[str, Any], members: dict[str, set[int]]) -> bool:
-    """Whether a responding host is known to be absent from `members`, the result of `newest_members`."""
+    """Whether a host responded but is known not to be a member. `members` is the result of `newest_members`."""
     ids = members.get(report.get("cluster", ""))
     return ids is not None and "error" not in report and report["member_id"] not in ids
 
 
 def outside_lines(reports: Collection[dict[str, Any]]) -> list[str]:
-    """Return a line for each running host that is not a member of its group. Skips hosts that a notice covers.
+    """Return a line for each running host that is not a member of its group, unless a notice already says so.
 
-    The status table shows such a host as a follower.
+    In the status table, these hosts look like ordinary followers.
     """
     members, noticed = newest_members(reports), set()
     for report in reports:
@@ -182,7 +182,7 @@ def replacement_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
 
 
 def version_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
-    """List the members that run each version, unless all run the same one."""
+    """List the members by tenure version. Returns no lines if they all run the same version."""
     by_version: dict[str, list[int]] = {}
     for report in reports:
         if "version" in report:

@@ -171,7 +171,7 @@ class BoundedServer(ThreadingHTTPServer):
         )
         self.closing = False
         self._watchdogs: dict[Any, threading.Timer] = {}
-        self._silent: dict[Any, None] = {}  # connections without a request yet, the oldest first
+        self._silent: dict[Any, None] = {}  # connections that have not sent a request, oldest first
         self._slots = threading.BoundedSemaphore(AT_A_TIME)
         if ":" in host:
             self.address_family = socket.AF_INET6
@@ -198,7 +198,7 @@ class BoundedServer(ThreadingHTTPServer):
             raise
 
     def verify_request(self, request: Any, client_address: Any) -> bool:
-        """Reject the connection if file descriptors are running low, to reserve them for the member's data files."""
+        """Reject the connection if file descriptors are running low. The member needs the rest for its data files."""
         return not must_refuse(request.fileno(), vital=True)
 
     def process_request(self, request: Any, client_address: Any) -> None:
@@ -298,7 +298,7 @@ class AdminHandler(BaseHTTPRequestHandler):
     sys_version = ""
 
     def parse_request(self) -> bool:
-        """Parse the request. From here on, the connection is not closed to make room for others."""
+        """Parse the request, and mark the connection as active so that it is not closed to free a slot."""
         parsed = super().parse_request()
         self.server.heard(self.request)
         return parsed
@@ -408,7 +408,7 @@ class AdminHandler(BaseHTTPRequestHandler):
             send_backup(self, engine, request, lambda seconds: self.server.allow(self.connection, seconds))
 
     def _body(self) -> bytes:
-        """Read the request body. Call this even before an error response, which a client may miss while uploading."""
+        """Read the request body. Call this before any error response, or an uploading client may miss the error."""
         length = self.headers.get("Content-Length", "")
         if self.headers.get("Transfer-Encoding") is not None or not (length.isascii() and length.isdigit()):
             raise wire.HttpRefusal("a valid Content-Length header is required", http_code="length_required")

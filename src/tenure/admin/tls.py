@@ -1,4 +1,4 @@
-"""HTTPS for the admin endpoint: the server's certificate, and the authority that a client trusts."""
+"""HTTPS for the admin endpoint: the server's certificate, and the CA that clients trust."""
 
 from __future__ import annotations
 

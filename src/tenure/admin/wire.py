@@ -97,7 +97,7 @@ def http_status(error: TenureError) -> int:
 
 
 def error_json(error: TenureError, **more: Any) -> dict[str, Any]:
-    """Format an error as a response body. `more` adds details that the error does not carry."""
+    """Format an error as a response body. Keyword arguments are added to the error's details."""
     details = {name: value for name, value in {**error.details, **more}.items() if value is not None}
     details.pop("http_code", None)
     return {
@@ -139,7 +139,7 @@ def error_from_json(body: Any) -> TenureError | None:
     arguments = {name: known[name] for name in parameters if name in known}
     try:
         error = kind(message, **arguments)
-    except TypeError:  # a detail that the class requires is missing
+    except TypeError:  # the response lacks a required constructor argument
         return Refused(message, code=code)
     error.details |= known
     return error
@@ -192,7 +192,7 @@ def target_of(request: Mapping[str, Any]) -> int | None:
 
 
 def address_of(request: Mapping[str, Any], field: str) -> str:
-    """Return a field of the request, validated as a "host:port" that can be dialled."""
+    """Return a field of the request, after checking that it is a valid "host:port" to connect to."""
     value = request.get(field)
     try:
         if not isinstance(value, str) or len(value) > 300 or split_address(value)[1] == 0:

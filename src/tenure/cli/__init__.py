@@ -6,7 +6,7 @@ from tenure._installation import NO_CORE, has_compiled_core
 
 __all__ = ["main"]
 
-EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE, because `check-history` uses 1 to 3 for its results
+EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE; codes 1 to 3 are taken by the results of `check-history`
 CLIENT_COMMANDS = "You can still use the commands for keys, locks and schedules by passing --redis."
 
 

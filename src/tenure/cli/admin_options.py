@@ -68,7 +68,7 @@ def admin_option(*, meaning: str = ANY_MEMBER) -> Callable[[Decorated], Decorate
 
 
 def admin_options(command: Decorated) -> Decorated:
-    """Add the options for connecting to a member's admin endpoint, and `--json`."""
+    """Add `--json` and the options for connecting to a member's admin endpoint."""
     for option in (
         click.option("--json", "as_json", is_flag=True, help="Print one JSON object."),
         click.option(
@@ -87,7 +87,7 @@ def admin_options(command: Decorated) -> Decorated:
 
 
 def source_of(url: str | None, option: str = "--url") -> str:
-    """Return where the URL came from, for error messages: `option` or the environment variable."""
+    """Return the name of the option or environment variable that supplied the URL, for error messages."""
     return "TENURE_URL" if url is None else option
 
 

@@ -255,7 +255,7 @@ def facts_of(work: Callable[[], Manifest], as_json: bool) -> dict[str, Any]:
     from tenure.migration.unfinished import UNFINISHED
 
     def facts() -> dict[str, Any]:
-        handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that partial files are removed
+        handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # remove partial files on SIGTERM too
         try:
             manifest = work()
         except (MigrationError, OSError) as error:

@@ -188,7 +188,7 @@ def measured(console: Console, suite: Callable[[Callable[[str, float], None]], T
     from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
     columns = (SpinnerColumn(), TextColumn("{task.description:<40}"), BarColumn(bar_width=40), TimeElapsedColumn())
-    handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the members' data is removed
+    handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # remove the members' data on SIGTERM too
     try:
         # Refresh rarely: drawing competes with the benchmark on a machine with few cores.
         with Progress(*columns, console=console, transient=True, refresh_per_second=2) as progress:
@@ -250,7 +250,7 @@ def table_of(findings: Iterable[Finding], *, goals: bool) -> Table:
 
 
 def goal_text(finding: Finding) -> str:
-    """Return a label for the result: it met its goal, met only the acceptable limit ("floor"), or missed both."""
+    """Return a label saying whether a result met its goal, only its acceptable limit ("floor"), or neither."""
     if finding.met is None:
         return ""
     if finding.met:

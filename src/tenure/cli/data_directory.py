@@ -1,8 +1,8 @@
 """Opens a member's data directory for a command, using only the information stored in the directory.
 
 If another process already shares the store, the command attaches to that process. If no process has the store open, the
-command runs the member itself. A service that starts in the meantime with `shared=True` then uses the command's member,
-so the member's arguments must also be safe for that service.
+command runs the member itself. In that case, a service that starts meanwhile with `shared=True` attaches to the
+command's member, so the member must be opened with arguments that are safe for the service too.
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ def recorded(directory: Path) -> tuple[MemberArguments, int]:
             path=str(directory),
         )
     cluster, member_id = uuid.UUID(bytes=identity[0]), identity[1]
-    # A restored directory has no addresses until it is first started. A single-member cluster does not need any.
+    # A restored directory has no member addresses until its first start, but a single-member cluster needs none.
     needs_none = not roster.addresses and (*roster.base_voters, *roster.base_learners) == (member_id,)
     members = None if needs_none else roster.addresses
     return MemberArguments(cluster=cluster, member_id=member_id, members=members), roster.groups

@@ -21,7 +21,7 @@ class Directory(click.Path):
     def __init__(
         self, in_use: Callable[[Path], bool] | None = None, *, file_okay: bool = False, **options: Any
     ) -> None:
-        """Create the parameter type. See `directory_named` for `in_use`, which defaults to `holds_member`."""
+        """Create the parameter type. `in_use` checks whether a directory has data, and defaults to `holds_member`."""
         super().__init__(file_okay=file_okay, **options)
         self._in_use = in_use
 

@@ -120,7 +120,7 @@ class Exerciser:
         return duration_ns
 
     def _first(self, what: str) -> None:
-        """Record the time of the first call of this kind since the member became leader."""
+        """Record when this kind of call first completed after the member became leader."""
         if not self._leadership[what]:
             self._leadership[what] = now_ns()
 

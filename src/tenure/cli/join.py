@@ -8,8 +8,8 @@ is safe to repeat after a crash:
 
 The directory is created first, so that the host has a durable identity before joining the cluster.
 
-A host with an empty directory may have the id and address of an existing member. This means the member lost its disk,
-so the leader adds the host as a new member. The exception is the cluster's only initial voter, which is rejected
+If a host with an empty directory has the id and address of an existing member, that member has lost its disk, and the
+leader adds the host as a new member. However, a host that claims to be the cluster's only initial voter is rejected,
 because it would elect itself and form a second cluster. Any other reuse of an id is rejected too, because the id's
 former owner may have voted or made a lease promise.
 
@@ -116,7 +116,7 @@ def invite(answer: Mapping[str, Any]) -> Invitation:
         config = {name: value for name, value in dict(answer["config"]).items() if name not in NOT_SHARED}
         config.pop(SHARE_MARK, None)
         name = str(answer["cluster"])
-        # The id of a recovered cluster is not derived from its name, so identify such a cluster by its id.
+        # A recovered cluster's id cannot be derived from its name, so use the id itself in that case.
         cluster = name if cluster_uuid(name) == roster.cluster_id else str(roster.cluster_id)
         return Invitation(cluster, roster, members, frozenset(int(member["id"]) for member in current_members), config)
     except (KeyError, TypeError, ValueError, AttributeError) as error:
@@ -207,7 +207,7 @@ def admin_of(own: Settings, id: int) -> str | None:
 
 
 def check_share(invitation: Invitation, own: Settings) -> None:
-    """Reject the invitation unless it is for this member's configured group."""
+    """Reject the invitation if it is for a different group than the one in this member's settings."""
     offered, wanted = invitation.roster.share, None if own.layout is None else own.layout.share
     if offered == wanted:
         return
@@ -236,7 +236,7 @@ def client_for(own: Settings, contacts: Sequence[str]) -> AdminClient:
 
 
 def ask_for_invitation(contacts: Sequence[str], own: Settings, *, fresh: bool) -> Mapping[str, Any]:
-    """Ask the running members for an invitation. A restarting member falls back on the saved one."""
+    """Ask the running members for an invitation. After a restart, fall back to the saved invitation."""
     try:
         return client_for(own, contacts).get("/v1/cluster", timeout=ASK_S)
     except ValueError as error:
@@ -300,7 +300,7 @@ class Joiner:
     def __init__(
         self, engine: Engine, client: AdminClient, own: MemberAddresses, *, learner: bool, limit_s: float
     ) -> None:
-        """Prepare to join the cluster. `own` holds this member's addresses. If `learner` is true, skip the promotion.
+        """Prepare to join the cluster. `own` holds this member's addresses. A `learner` is not promoted to voter.
 
         A new member must finish joining within `limit_s` seconds. An existing member waits indefinitely for its group,
         as it does after any restart.
@@ -324,7 +324,7 @@ class Joiner:
         self._thread.start()
 
     def stop(self) -> None:
-        """Stop trying. Changes that were already requested still take effect."""
+        """Stop trying to join. Membership changes that were already requested still take effect."""
         self._stopping.set()
 
     def _run(self) -> None:
@@ -375,9 +375,9 @@ class Joiner:
         return True
 
     def _is_listed(self) -> bool:
-        """Return whether the cluster lists this member. Raises if it was removed or another host has its id.
+        """Return whether this member is in the cluster. Raises if the member was removed or another host has its id.
 
-        A follower's list may be out of date, so if it lacks this member, the method returns False instead of raising.
+        Being absent from a follower's list is not an error, because that list may be stale. The result is then False.
         """
         answer = self._client.get("/v1/members", timeout=ASK_S)
         id = self._engine.member_id

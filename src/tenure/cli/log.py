@@ -326,7 +326,7 @@ def line_of(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
 
 @contextmanager
 def other_errors_exit_undecided(directory: str) -> Iterator[None]:
-    """Give errors that prevent the check their own exit codes, so that they are not mistaken for a verdict."""
+    """Exit with a distinct code if an error prevents the check, so that the error is not mistaken for a verdict."""
     from tenure.errors import TenureError
 
     try:

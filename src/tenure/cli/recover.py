@@ -154,7 +154,7 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
         click.echo(DONE.format(kept=recovered.kept, start=start, **facts))
         if recovered.groups == 1 and not recovered.share:  # the suggested code only works for a single group
             arguments = f"{str(directory)!r}, cluster='{recovered.cluster_id}', member_id={recovered.member_id}"
-            # A stored loopback port may be taken by now, so omit `members` in that case to get a free port.
+            # A saved loopback port may be in use by now. Omitting `members` makes the store pick a free port.
             if address is not None or not own_address.startswith("127.0.0.1:"):
                 arguments += f", members={{{recovered.member_id}: {own_address!r}}}"
             click.echo((REPLICATED if is_python else OPEN).format(arguments=arguments))

@@ -1,6 +1,6 @@
 """`tenure snapshot`: requests a snapshot from one member, or from every member of a cluster.
 
-The members in a settings file are contacted first. They report the current membership, which may differ from the file.
+The members listed in a settings file are first asked for the current membership, since the file may be out of date.
 
 Exit codes with a settings file: 0 every member has a snapshot; 1 a member failed or was unreachable; 2 invalid
 arguments.
@@ -68,7 +68,7 @@ def targets_in(reports: Reports) -> Iterator[dict[str, Any]]:
 
     clusters = by_cluster(reports)
     members = {group: newest_members(cluster.values()) for group, cluster in clusters.items()}
-    # Once the membership is known, an unresponsive address outside the membership must belong to a removed member.
+    # If the membership is known, assume that any other address that does not respond belongs to a removed member.
     answering = [
         group for group, cluster in clusters.items() if any("error" not in reply for reply in cluster.values())
     ]

@@ -181,7 +181,7 @@ def is_cluster_led(reports: dict[str, dict[str, Any]]) -> bool:
 
 
 def groups_of(report: Mapping[str, Any]) -> Sequence[Mapping[str, Any]]:
-    """Return the state of each group. For a single-group host, that is the report itself."""
+    """Return the state of each group in a report. A single-group report is returned as a one-item list."""
     return report.get("groups") or [report]
 
 
@@ -192,7 +192,7 @@ def by_group(reports: dict[str, dict[str, Any]], field: str, default: Any) -> li
 
 
 def unasked_members(reports: dict[str, dict[str, Any]]) -> list[dict[str, Any]]:
-    """Describe the members that have no report, as seen by the leader or, failing that, by another member."""
+    """Describe the members that have no report, using the leader's view of them, or else another member's."""
     asked = {report.get("member_id") for report in reports.values()}
     witnesses = [report for report in reports.values() if "peers" in report]
     if not witnesses:
@@ -230,7 +230,7 @@ def wait_until_ready(endpoints: Endpoints, timeout: float, deadline: float) -> t
 
 
 def reports_of(endpoints: Endpoints, timeout: float) -> dict[str, dict[str, Any]]:
-    """Fetch all reports. Omits addresses from a settings file that do not respond and belong to no current member."""
+    """Fetch all reports. An unresponsive address from a settings file is omitted if no current member has it."""
     reports = ask_all(endpoints.addresses, timeout, endpoints.tls, endpoints.token)
     if endpoints.are_from_settings and any("members" in report for report in reports.values()):
         return {address: report for address, report in reports.items() if "member_id" in report}

@@ -30,7 +30,7 @@ Group: TypeAlias = "tuple[str, int] | None"  # (store name, group number), or No
 
 
 def group_of(report: Mapping[str, Any]) -> Group:
-    """Return a member's group. For an unresponsive member, this comes from the other members' reports."""
+    """Return the group that a member belongs to. An unresponsive member's group is taken from its peers' reports."""
     layout = report.get("layout")
     return None if layout is None else (layout["store"], layout["group"])
 

@@ -33,7 +33,7 @@ def known(reader: Reader, name: str) -> Table:
 
 
 def described(table: Table) -> dict[str, Any]:
-    """Describe the backup setting. The restorable dates are omitted, because no backups exist."""
+    """Describe the backup setting. The restore window is omitted, because no backups exist."""
     status = "ENABLED" if table.recovery_days else "DISABLED"
     recovery: dict[str, Any] = {"PointInTimeRecoveryStatus": status}
     if table.recovery_days:

@@ -32,7 +32,7 @@ DUPLICATES = "Provided list of item keys contains duplicates"
 
 
 def refuse_duplicates(store_keys: Iterable[bytes], message: str = DUPLICATES) -> None:
-    """Reject a request that names one item twice."""
+    """Reject a request that refers to the same item twice."""
     seen = list(store_keys)
     if len(set(seen)) != len(seen):
         raise invalid(message)

@@ -32,7 +32,7 @@ class Bill:
     """The capacity that one request used in each table and index."""
 
     def __init__(self, wanted: str | None, *, transaction: bool = False) -> None:
-        """Start counting. `wanted` is the request's ReturnConsumedCapacity.
+        """Create an empty bill. `wanted` is the request's ReturnConsumedCapacity.
 
         For a transaction, the units are doubled and are also reported as read or write units.
         """

@@ -38,7 +38,7 @@ def substitutions(
     """Return the request's expression attribute names and values.
 
     Raises:
-        ApiError: the names or values are invalid, or no expression could use them.
+        ApiError: the names or values are invalid, or the request has no expression that can use them.
     """
     if all(text is None for text in expressions.values()):
         if names is not None:

@@ -71,7 +71,7 @@ class Memory(NamedTuple):
 
 # SDKs time out after a minute and then retry within a second, so two minutes is long enough.
 INVOCATIONS = Memory(b"A", 120)
-TOKENS = Memory(b"K", 600)  # a token is valid for exactly one period: see `once_per_token`
+TOKENS = Memory(b"K", 600)  # a client token is valid for one period (see `once_per_token`)
 
 
 class InParts(Struct, array_like=True):
@@ -89,7 +89,7 @@ class InParts(Struct, array_like=True):
 class Parts:
     """The response parts that this member has stored, least recently used first.
 
-    An aborted or restarted write may leave parts listed here that are not in the store. Dropping those is harmless.
+    If a write is aborted or restarted, this list may include parts that were never stored. Evicting them is harmless.
     """
 
     def __init__(self, limit: int = MAX_PARTS_BYTES, whole: int = MAX_WHOLE_BYTES) -> None:
@@ -113,7 +113,7 @@ class Parts:
         return False
 
     def keep(self, writer: Writer, period: int, content: bytes) -> bytes:
-        """Store a part unless it exists. Returns its key without the period's prefix."""
+        """Store a part unless it is already stored. Returns its key without the period prefix."""
         digest = PART + digest_of(content)
         key = INVOCATIONS.key(period, digest)
         if writer.get(key) is None:
@@ -139,7 +139,7 @@ def once_per_request(
 ) -> Callable[[Writer], bytes]:
     """Wrap `work` so that it runs only once, even if the request is retried."""
     digest = digest_of(invocation, operation.encode(), body)
-    surplus: list[bytes] = []  # kept across attempts, because an aborted attempt's deletions must be repeated
+    surplus: list[bytes] = []  # outlives each attempt, so that a retry repeats an aborted attempt's deletions
 
     def once(writer: Writer) -> bytes:
         stored = INVOCATIONS.find(writer, now, digest)
@@ -202,7 +202,7 @@ def once_per_token(
 ) -> Callable[[Writer], bytes]:
     """Wrap `work` so that it runs once per client token. A retry is answered with `repeated`.
 
-    A client may reuse a token after ten minutes. If the store supports TTLs (`expires`), the token expires on time.
+    A client may reuse a token after ten minutes. If the store supports TTLs (`expires`), the token expires then.
     Otherwise it is deleted up to ten minutes late, along with the other tokens from the same period.
     """
     digest = digest_of(token.encode())
@@ -227,7 +227,7 @@ def once_per_token(
 
 
 def digest_of(*parts: bytes) -> bytes:
-    """Return a short digest of the parts. Splitting the same bytes differently gives a different digest."""
+    """Hash several byte strings into a short digest. The boundaries between them affect the result."""
     digest = blake2b(digest_size=ID_BYTES)
     for part in parts:
         digest.update(len(part).to_bytes(8, "big"))

@@ -67,7 +67,7 @@ def key_names(elements: list[KeyElement]) -> KeyNames:
 
 
 def used_kinds(kinds: dict[str, Kind], table: KeyNames, indexes: Iterable[Index]) -> dict[str, Kind]:
-    """Return the types of the key attributes, which must all be defined."""
+    """Return the types of the key attributes. Raises if any key attribute is undefined."""
     used = dict.fromkeys([*table.names(), *(name for index in indexes for name in index.key.names())])
     missing = [name for name in used if name not in kinds]
     if missing:
@@ -170,7 +170,7 @@ def check_projection(projection: Projection) -> None:
 
 
 def units_of(throughput: Throughput | None) -> tuple[int, int]:
-    """Return the provisioned read and write units, or zeros."""
+    """Return the provisioned read and write units, or (0, 0) if `throughput` is None."""
     return (0, 0) if throughput is None else (throughput.read_capacity_units, throughput.write_capacity_units)
 
 
@@ -186,7 +186,7 @@ def most_requests_of(given: MaxRequests | None, before: tuple[int, int] | None =
 
 
 def warm_units_of(given: WarmThroughput | None, before: tuple[int, int] | None = None) -> tuple[int, int] | None:
-    """Return the warm read and write units, or None if never configured. A missing value is 0."""
+    """Merge the requested warm throughput into `before`. Returns (reads, writes), or None if both are None."""
     if given is None:
         return before
     reads, writes = before or (0, 0)
@@ -194,7 +194,7 @@ def warm_units_of(given: WarmThroughput | None, before: tuple[int, int] | None =
 
 
 def tags_of(tags: Iterable[Tag], before: dict[str, str] | None = None) -> dict[str, str]:
-    """Return the tags by key, merged with the existing ones."""
+    """Merge `tags` into the existing tags in `before`, and return a dict."""
     given: dict[str, str] = {}
     for tag in tags:
         if tag.key in given:

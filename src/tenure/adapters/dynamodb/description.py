@@ -31,7 +31,7 @@ def stream_arn(table: Table, context: RequestContext) -> str:
 
 
 def counted(reader: Reader, number: int) -> tuple[int, int]:
-    """Return a table's item count and size: exact for a small table, otherwise from the last background count."""
+    """Return a table's item count and size. For a large table, these come from the last background count."""
     start = prefix(number)
     sizes = [
         values.recorded_size(record)
@@ -98,7 +98,7 @@ def described_as_deleted(table: Table, context: RequestContext) -> dict[str, Any
 
 
 def described_index(table: Table, index: Index, items: int, size: int, context: RequestContext) -> dict[str, Any]:
-    """Describe one index. Index entries only point to items, so report the table's size as the index size."""
+    """Describe one index. Its entries only point to items, so it is reported as having the table's size."""
     fields: dict[str, Any] = {
         "IndexName": index.name,
         "IndexArn": f"{arn(table.name, context)}/index/{index.name}",
@@ -147,7 +147,7 @@ def most_requests(table: Table, units: tuple[int, int] | None) -> dict[str, Any]
 
 
 def warm(units: tuple[int, int], wanted: tuple[int, int] | None) -> dict[str, Any]:
-    """Describe the warm throughput. Terraform waits for this field."""
+    """Describe the warm throughput. Terraform polls until this field appears."""
     reads, writes = wanted or (0, 0)
     return {
         "ReadUnitsPerSecond": reads or units[0] or 12_000,

@@ -67,7 +67,7 @@ class Connection(asyncio.Protocol):
     """Serves one client connection."""
 
     def __init__(self, front: Front, clients: Clients) -> None:
-        """Create the protocol. It stays registered in `clients` for as long as the connection is open."""
+        """Create the connection handler, which is registered in `clients` while the connection is open."""
         self.front = front
         self.clients = clients
         self.loop = asyncio.get_running_loop()
@@ -112,11 +112,11 @@ class Connection(asyncio.Protocol):
         self.transport = None
 
     def pause_writing(self) -> None:
-        """Pause, because the client is not reading its responses."""
+        """Stop sending responses until the client reads the earlier ones."""
         self.writable.clear()
 
     def resume_writing(self) -> None:
-        """Resume, because the client is reading again."""
+        """Resume sending responses."""
         self.writable.set()
 
     def data_received(self, data: bytes) -> None:
@@ -249,7 +249,7 @@ class Connection(asyncio.Protocol):
             self.close()
 
     def refuse(self, response: Response) -> None:
-        """Respond before the request is complete, and close the connection."""
+        """Send an error without waiting for the rest of the request, and close the connection."""
         self.send_and_close(written(response, keep=False))
 
     def send_and_close(self, data: bytes) -> None:

@@ -49,7 +49,7 @@ def number(text: str) -> bytes:
         exponent = len(significant) - len(fraction) - 1
     if len(significant) % 2:
         significant += "0"
-    # Pack two digits per byte, and add one so that the terminating zero sorts before any digits.
+    # Pack two digits per byte. Add 1 to each byte so that the zero terminator sorts before every pair.
     pairs = bytes(int(significant[at : at + 2]) + 1 for at in range(0, len(significant), 2))
     magnitude = bytes((exponent - SMALLEST_EXPONENT,)) + pairs + ZERO
     return POSITIVE + magnitude if text[0] != "-" else NEGATIVE + magnitude.translate(COMPLEMENT)

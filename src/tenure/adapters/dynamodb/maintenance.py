@@ -39,7 +39,7 @@ PAUSE_S = 1.0
 SHORT_PAUSE_S = 0.005  # yields to clients while there is more work to do
 COUNT_EVERY_S = 3600.0
 STEP = 200  # records removed by one write
-STEP_BYTES = 4 << 20  # limits the bytes expired per write, because each deleted item may be copied to a stream
+STEP_BYTES = 4 << 20  # bytes of expired items per write; limited because each may be copied to a stream
 COUNT_STEP = 2000  # items counted at a time
 FIVE_YEARS_S = 5 * 366 * 24 * 3600
 
@@ -113,7 +113,7 @@ class Maintenance:
         return True
 
     def due(self, present: list[Table], reader: Reader) -> list[MaintenanceTask]:
-        """Return the tasks that are due. Those that only free memory come first."""
+        """Return the tasks that are due, starting with those that just free memory."""
         now = self.clock()
         tasks: list[MaintenanceTask] = [partial(clear, key) for key, _ in reader.items(DROPPED, keys.after(DROPPED))]
         tasks += [partial(retention.drop, records) for records in self.streams.surplus(reader, now)]
@@ -186,7 +186,7 @@ def is_complete(table: Table) -> bool:
 
 
 def expired(reader: Reader, table: Table, now: float) -> Iterator[bytes]:
-    """Yield the store keys of expired items. As on AWS, an expiry more than five years ago is ignored."""
+    """Yield the store keys of expired items. As on AWS, expiry times over five years in the past are ignored."""
     if table.expiry is None:
         return
     start = prefix(table.expiry.number)

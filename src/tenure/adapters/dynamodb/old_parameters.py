@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 __all__ = ["condition", "expectation", "update"]
 
-# Each comparison's expression operator, and how many values it takes besides the attribute.
+# Maps each legacy comparison to its operator and the number of values it takes.
 COMPARISONS = {
     "EQ": ("=", 1),
     "NE": ("<>", 1),
@@ -47,7 +47,7 @@ TYPES = {
     **dict.fromkeys(("CONTAINS", "NOT_CONTAINS", "IN"), SCALARS),
     "BEGINS_WITH": frozenset({"S", "B"}),
 }
-MAX_CONDITIONS = 1000  # per filter, since each condition is evaluated for every item on a page
+MAX_CONDITIONS = 1000  # limit per filter, since each condition is evaluated for every item on a page
 START = "One or more parameter values were invalid: "
 
 

@@ -25,7 +25,7 @@ def point_reads(space: Space, verifier: Verifier | None) -> PointReads:
 
 
 def accepted(verifier: Verifier) -> Signatures:
-    """Build the fast path's signature checker. It uses `verifier`'s keys, but handles only the common cases."""
+    """Build the fast path's signature checker, which uses `verifier`'s keys but handles only common cases."""
 
     def signer(authorization: bytes) -> Signer | None:
         """Build a signer from an Authorization header minus its signature. Returns None for a bad header or key id."""
@@ -49,7 +49,7 @@ def accepted(verifier: Verifier) -> Signatures:
 
 
 def signed_at(stamp: bytes) -> float:
-    """Parse X-Amz-Date as Unix time; 0 if it is invalid."""
+    """Parse X-Amz-Date as Unix time. Returns 0 if the date is invalid."""
     try:
         return signature.signed_at(stamp.decode())
     except ApiError:
@@ -69,7 +69,7 @@ def layout(record: bytes) -> Layout:
 
 
 def number(text: bytes) -> bytes | None:
-    """Encode a number as part of a key; None if it is invalid."""
+    """Encode a number for use in a key. Returns None if the number is invalid."""
     try:
         return keys.number(numbers.canonical(text.decode()))
     except ApiError:

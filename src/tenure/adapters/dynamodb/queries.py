@@ -110,7 +110,7 @@ class ReadParameters:
     """The validated parameters that Query and Scan have in common."""
 
     def __init__(self, request: Reading, old: dict[str, Any], new: dict[str, str | None]) -> None:
-        """`old` and `new` hold the legacy parameters and the expressions that are specific to Query or Scan."""
+        """Validate the request. `old` holds this operation's own legacy parameters, and `new` its own expressions."""
         self.request = request
         self.table = table_name(request.table_name)
         # KeyConditions may be combined with any expression except KeyConditionExpression.

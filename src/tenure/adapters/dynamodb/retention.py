@@ -67,7 +67,7 @@ class Sizes:
         return True
 
     def before(self, date: float, reader: Reader, stream: int) -> int:
-        """Return the record number just past the next batch of records written before `date`.
+        """Return the end (exclusive) of the next batch of records written before `date`.
 
         Timestamps can be out of order after a clock correction, so all records that precede an expired record are
         treated as expired too.
@@ -80,7 +80,7 @@ class Sizes:
         return end
 
     def beyond(self, surplus: int) -> int:
-        """Return the record number just past the next batch to drop. `surplus` is the number of bytes to free."""
+        """Return the end (exclusive) of the next batch to drop. `surplus` is the number of bytes to free."""
         end = self.first
         for size in islice(self.sizes, STEP):
             if surplus <= 0:
@@ -91,7 +91,7 @@ class Sizes:
 
 
 class Streams:
-    """Tracks the measured records of all streams."""
+    """Tracks the record sizes of all streams."""
 
     def __init__(self, limit: int) -> None:
         """`limit` is the maximum total size of all stream records, in bytes."""

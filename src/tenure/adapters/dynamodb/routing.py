@@ -150,7 +150,7 @@ class Router:
 
 
 class CheckedReads:
-    """Wraps the GetItem fast path. Bypasses it if a request is misrouted or `tenure recover` replaced the cluster."""
+    """Wraps the GetItem fast path, disabling it for misrouted requests and if `tenure recover` replaced the cluster."""
 
     def __init__(self, reads: PointReads, router: Router) -> None:
         self._answer, self._own_mark, self._forwarder = reads.answer, router.own_mark, router.forwarder

@@ -74,7 +74,7 @@ class KeyNames(Struct, frozen=True):
     sort: str | None = None
 
     def names(self) -> tuple[str, ...]:
-        """Return the partition key's name, and the sort key's if there is one."""
+        """Return the name of the partition key, followed by that of the sort key, if any."""
         return (self.partition,) if self.sort is None else (self.partition, self.sort)
 
 
@@ -149,7 +149,7 @@ class Table(Struct, frozen=True):
         raise invalid(f"The table does not have the specified index: {name}")
 
     def store_key(self, key: Item) -> bytes:
-        """Return the store key of the item with this validated key."""
+        """Convert an item's validated primary key to its store key."""
         return prefix(self.number) + self.position(self.key, key)
 
     def position(self, names: KeyNames, item: Item) -> bytes:
@@ -230,7 +230,7 @@ class Table(Struct, frozen=True):
         )
 
     def check_sizes(self, key: Item) -> None:
-        """Reject empty and overlong attributes of the table's key."""
+        """Reject primary key attributes that are empty or too long."""
         self.check_not_empty(key)
         for name in self.key.names():
             check_size(key[name], sort=name == self.key.sort)
@@ -277,7 +277,7 @@ def check_size(value: Value, *, sort: bool) -> None:
 
 
 def size_fault(value: Value, *, sort: bool) -> str | None:
-    """Return the message for a key attribute that is too long, or None."""
+    """Return an error message if a key attribute is too long, otherwise None."""
     size = value_size(value)
     if sort and size > MAX_SORT_BYTES:
         return (

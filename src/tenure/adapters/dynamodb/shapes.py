@@ -359,7 +359,7 @@ class TableSettings(Shape):
     table_class: Literal["STANDARD", "STANDARD_INFREQUENT_ACCESS"] | None = None
     deletion_protection_enabled: bool | None = None
     sse_specification: Encryption | None = field(default=None, name="SSESpecification")
-    # Unsupported features. They are declared so that the error can name them.
+    # Unsupported features, declared so that they can be rejected by name.
     resource_policy: Any = None
     replica_updates: Any = None
     global_table_witness_updates: Any = None
@@ -544,7 +544,7 @@ def decode(body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
 
 
 def check_entries(body: bytes) -> None:
-    """Reject a large request with too many entries before spending time on decoding them.
+    """Reject a large request that has too many entries, without fully decoding it.
 
     Raises:
         ApiError: the request has more entries than any operation allows.
@@ -630,7 +630,7 @@ def violated(body: bytes, path: str | None, constraint: str, holds: Callable[[An
 
 
 def values_at(content: Any, steps: list[tuple[str, str]], *before: str) -> Iterator[tuple[str, Any]]:
-    """Yield (path in AWS's notation, value) for each value that `steps` leads to. A map can give several matches."""
+    """Yield (AWS-style path, value) for each value at the path `steps`. A path through a map can match several."""
     if not steps:
         yield ".".join(before), content
         return

@@ -36,7 +36,7 @@ def replace(
     *,
     expired: bool = False,
 ) -> None:
-    """Replace `record` with `changed.new`. A new item of None means deletion. Set `expired` for a TTL deletion."""
+    """Replace `record` with `changed.new`, or delete it if `changed.new` is None. `expired` marks a TTL deletion."""
     old, new = changed.old, changed.new
     if new is not None:
         new_record = values.dump(new, changed.new_size)

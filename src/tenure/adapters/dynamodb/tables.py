@@ -336,7 +336,7 @@ def describe_time_to_live(request: shapes.OfTable, _: RequestContext) -> Read:
 
 
 def named_by(resource: str) -> str:
-    """Return the table that an ARN names. Indexes and streams cannot have tags."""
+    """Return the table name in an ARN. Rejects indexes and streams, which cannot have tags."""
     match = ARN.fullmatch(resource)
     if match is None or resource.count("/") > 1:
         raise invalid(f"Invalid TableArn: Invalid ResourceArn provided as input {resource}")

@@ -106,7 +106,7 @@ def write_of(entry: TransactWriteItem) -> ItemWrite:
     return_old = action.return_values_on_condition_check_failure == "ALL_OLD"
     if entry.put is not None:
         return Put(name, checked_item(entry.put.item), condition, return_old)
-    key = canonicalize_item(action.key)  # type: ignore[union-attr] # only Put has no key
+    key = canonicalize_item(action.key)  # type: ignore[union-attr] # every action except Put has a key
     if update is not None:
         return UpdateWithin(name, key, condition, return_old, update=update)
     return (Delete if entry.delete is not None else Check)(name, key, condition, return_old)

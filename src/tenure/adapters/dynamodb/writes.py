@@ -55,7 +55,7 @@ class ItemWrite:
         return self.decide(reader, find_table(reader, self.table), know_old=know_old)
 
     def decide(self, reader: Reader, table: Table, *, know_old: bool = True) -> Pending:
-        """Like `prepare`, but takes the table. If `know_old` is false, the old item is decoded only when needed."""
+        """Like `prepare`, but with the table given. Without `know_old`, the old item is decoded only if needed."""
         self.check(table)
         store_key = table.store_key(self.key)
         record = reader.get(store_key)
@@ -73,7 +73,7 @@ class ItemWrite:
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """A write that is validated but not performed yet."""
+    """A write that has been validated but not yet applied."""
 
     table: Table
     store_key: bytes

@@ -58,7 +58,7 @@ class Member:
 
     @property
     def lease_expiry_ns(self) -> int:
-        """When the last reported lease expires, or 0 if there was no lease."""
+        """The expiry time of the last reported lease, or 0 if there was no lease."""
         remaining = self.report.get("lease_remaining_ns", 0)
         return self.report["lease_clock_ns"] + remaining if remaining else 0
 
@@ -108,7 +108,7 @@ class DemoCluster:
 
         Args:
             directory: the parent of the members' data directories.
-            rate: the calls per second that each leader generates, or None for no load.
+            rate: the number of calls per second that each leader generates, or None for no load.
             config: values for the `[config]` table of the settings file.
             groups: the number of groups, each with three members.
             dynamodb: whether the members serve DynamoDB clients, too.

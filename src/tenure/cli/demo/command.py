@@ -138,7 +138,7 @@ def demo(
 
 
 class Demo:
-    """Runs the demo once. Main thread only."""
+    """One run of the demo. Must be used on the main thread."""
 
     def __init__(
         self, cluster: DemoCluster, seconds: float | None, how: How | None, plain: bool, *, only_events: bool
@@ -256,7 +256,7 @@ class Demo:
         if leadership.get("term") == term and failover.elected_ns:
             failover.first_write_ns = leadership["first_write_ns"]
             failover.first_lease_read_ns = leadership["first_lease_read_ns"]
-            # The election's timestamp comes from a log message, which can lag behind the new leader's first calls.
+            # The election time comes from a log message, so it can be later than the new leader's first calls.
             instants = (failover.elected_ns, failover.first_write_ns, failover.first_lease_read_ns)
             failover.elected_ns = min(filter(None, instants))
 

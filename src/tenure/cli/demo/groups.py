@@ -65,7 +65,7 @@ class Load:
 
 
 class GroupsDemo:
-    """Runs the multi-group demo once. Main thread only."""
+    """One run of the multi-group demo. Must be used on the main thread."""
 
     def __init__(self, cluster: DemoCluster, rate: float) -> None:
         self._cluster, self._rate = cluster, rate

@@ -46,7 +46,7 @@ class Service:
                 self.is_chief = False
 
     def report(self) -> dict[str, object]:
-        """Return this instance's current state, including how long it takes to read the flag."""
+        """Return this instance's current state, including how long it takes to read a feature flag."""
         began = time.perf_counter()
         flag = self.store["flags/colour"]
         if (read_s := time.perf_counter() - began) < 1e-4:

@@ -63,7 +63,7 @@ class Failover:
     old_term: int
     how: str
     stopped_ns: int
-    lease_left_ns: int  # the remaining lease time in the leader's last report before it was stopped
+    lease_left_ns: int  # time left on the lease, according to the old leader's last report
     lease_duration_ns: int
     new: int = 0
     new_term: int = 0
@@ -250,7 +250,7 @@ def members_panel(scene: Scene) -> Panel:
 
 
 def sums(total: Totals) -> Table:
-    """Render the lease counters, summed over all members."""
+    """Render the lease counters, summed across all members."""
     reads = Text.assemble(
         (f"{total.hits:,}", "bold green"), " from memory   ", (f"{total.misses:,}", "bold yellow"), " asked a quorum"
     )
@@ -456,7 +456,7 @@ def plain_line(scene: Scene) -> str:
 
 
 def read_table(latencies: dict[str, dict[str, int]]) -> list[str]:
-    """Return the lines of a table comparing lease reads with ReadIndex reads. Empty unless both were measured."""
+    """Format a table comparing lease reads with ReadIndex reads. Returns no lines unless both were measured."""
     lease, quorum = (latencies.get(kind, {}) for kind in ("lease_read", "linearizable_read"))
     if not (lease.get("p50_ns") and quorum.get("p50_ns")):
         return []

@@ -44,7 +44,7 @@ def kind_of(value: Value) -> str:
 
 
 def ordered(value: Value) -> tuple[str, Any] | None:
-    """Return a sort key for comparing values of one type; None for types without an order."""
+    """Return a sort key for comparing values of the same type, or None if the type is unordered."""
     ((kind, content),) = value.items()
     if kind == "N":
         return kind, numbers.decimal(content)
@@ -61,7 +61,7 @@ def shortened(binary: Value, other: Value) -> Value:
 
 
 def bind(which: str, tree: Condition, substitutions: Substitutions) -> Predicate:
-    """Return the predicate for `tree`. `which` names the request parameter, for errors."""
+    """Build the predicate for `tree`. `which` is the parameter name for error messages."""
     if isinstance(tree, syntax.Test):
         return TestBinder(which, tree, substitutions).predicate()
     if isinstance(tree, syntax.Not):
@@ -149,7 +149,7 @@ class TestBinder:
         return lambda _: size
 
     def allow(self, kinds: frozenset[str], *operands: int) -> None:
-        """Reject request values whose type this test does not accept."""
+        """Reject constant operands whose type is not in `kinds`."""
         for at in operands or range(len(self.constants)):
             constant = self.constants[at]
             if constant is not None and kind_of(constant) not in kinds:
@@ -254,7 +254,7 @@ class TestBinder:
 
 
 def wrong_operand(which: str, name: str, value: Value) -> Exception:
-    """Build the error for a request value whose type an operator or function does not accept."""
+    """Build the error for a constant operand of the wrong type."""
     return expression_error(
         which,
         "Incorrect operand type for operator or function; "
@@ -285,7 +285,7 @@ def counted(value: Value | None) -> Value | None:
 
 
 def begins_with(value: Value | None, opening: Value | None) -> bool:
-    """Whether a string or binary begins with another."""
+    """Whether the string or binary `value` starts with `opening`."""
     if value is None or opening is None or value.keys() != opening.keys():
         return False
     if "S" in value:

@@ -1,7 +1,7 @@
 """Parses condition, filter, key condition, projection and update expressions.
 
 Conditions are parsed with an explicit stack, so nested parentheses need no recursion. The limit on operators also
-bounds a tree's depth. Trees are cached by their text.
+bounds a tree's depth. Parse trees are cached by expression text.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def update(which: str, text: str) -> tuple[Action, ...]:
 
 
 class Open(NamedTuple):
-    """An operator or parenthesis whose right side is not parsed yet."""
+    """An operator or opening parenthesis that is waiting for its right-hand side."""
 
     operator: str
     at: int
@@ -347,7 +347,7 @@ class Parser:
             raise self.tokens.refused(f"The expression contains too many operators; operator count: {self.operators}")
 
     def end(self) -> None:
-        """Require the end of the expression."""
+        """Raise a syntax error if any tokens remain."""
         if self.tokens.next.kind != "end":
             self.tokens.fail()
 

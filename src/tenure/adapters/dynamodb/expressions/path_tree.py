@@ -34,7 +34,7 @@ class PathTree(Generic[T]):
     """A tree of paths, with a value at the end of each."""
 
     def __init__(self, which: str) -> None:
-        """Create an empty tree. `which` names the request parameter, for errors."""
+        """Create an empty tree. `which` is the parameter name for error messages."""
         self.which = which
         self.root: Branch[T] = Branch()
         self.planted: list[ResolvedPath] = []
@@ -58,7 +58,7 @@ class PathTree(Generic[T]):
         self.planted.append(resolved)
 
     def overlap_error(self, how: str, common: ResolvedPath, resolved: ResolvedPath) -> Exception:
-        """Build the error for `resolved` and an earlier path that shares the prefix `common`."""
+        """Build the error for a clash between `resolved` and an earlier path. Both start with `common`."""
         other = next(path for path in self.planted if path[: len(common)] == common)
         return expression_error(
             self.which,

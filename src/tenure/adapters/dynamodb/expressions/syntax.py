@@ -33,7 +33,7 @@ class Placeholder:
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A function or an operator that gives a value: `size`, `if_not_exists`, `list_append`, `+`, `-`."""
+    """A function or an operator that returns a value: `size`, `if_not_exists`, `list_append`, `+`, `-`."""
 
     function: str
     operands: tuple[Operand, ...]

@@ -29,7 +29,7 @@ __all__ = ["ATTRIBUTE_UPDATES", "Change", "Update", "bind", "item_too_large", "w
 Maker: TypeAlias = Callable[[Item, Value | None], Value | None]
 
 SETS = frozenset({"SS", "NS", "BS"})
-FEW_CHANGES = 8  # with more changes than this, check the size after each one
+FEW_CHANGES = 8  # above this many changes, check the size limit after each change
 ATTRIBUTE_UPDATES = "AttributeUpdates"  # the legacy parameter that UpdateExpression replaced
 
 
@@ -51,7 +51,7 @@ class Allowance:
         self.left = MAX_ITEM_BYTES
 
     def charging(self, change: Change) -> Change:
-        """Wrap a change to raise an error if the new value exceeds the remaining budget."""
+        """Wrap a change so that it raises if its new value exceeds the remaining budget."""
 
         def make(old: Item, current: Value | None) -> Value | None:
             value = change.make(old, current)
@@ -96,7 +96,7 @@ class Update:
         return {**key, **changed({}, path_tree.root, {})} if item is None else changed(item, path_tree.root, item)
 
     def touched(self, item: Item) -> Item:
-        """Return the parts of an item, old or new, that the update changes."""
+        """Return the parts of `item` that the update affects. Works on the old or the new item."""
         return project(item, self.path_tree.root)
 
 
@@ -135,7 +135,7 @@ def renewed(value: Value | None, branch: Branch[Change], old: Item) -> Value | N
 
 
 def list_index(part: str | int) -> int:
-    """Check that a step of a path is a list index."""
+    """Return a path element, or raise if it is not a list index."""
     if isinstance(part, str):
         raise wrong_path()
     return part
