@@ -107,7 +107,7 @@ def can_deduplicate(engine: Engine) -> bool:
 def compiled_fence_of(engine: Engine) -> Fence | None:
     """Return the compiled `Fence` if `try_lease_read` is one of its bound methods, otherwise None.
 
-    If an engine wraps that method, reads must not bypass the wrapper.
+    A wrapped `try_lease_read` gives None, so that reads cannot bypass the wrapper.
     """
     owner = getattr(engine.try_lease_read, "__self__", None) if isinstance(engine, LeaseReader) else None
     return owner if isinstance(owner, Fence) else None

@@ -1,8 +1,8 @@
 """`MachineReads`: the slow paths of `Coordinator.read` and `Replicated.wait_for`, in blocking and asyncio versions.
 
 A read first obtains an index from the lease check or from a quorum. It then locks the state machine in a consistent
-state at or after that index, and calls the function. Any such state is recent enough, so the index remains valid if the
-reader has to wait for a command or a rollback.
+state at or after that index, and calls the user's function. Any such state is recent enough, so the reader does not
+need a new index after waiting for a command or a rollback.
 
 `MachineReads` holds no reference to its coordinator, so that an unreferenced engine gets closed.
 """
@@ -111,7 +111,7 @@ class MachineReads:
         deadline_s, seen = now_s() + limit_s, self._machine.newest_index
         result = await self.read_async(function, limit_s, max_age)
         while not result:
-            await asyncio.sleep(0)  # yield to other tasks, since the loop below never waits under constant writes
+            await asyncio.sleep(0)  # let other tasks run, since the loop below never waits if writes keep arriving
             while not (has_changed := self._has_changed(seen))():
                 await self._machine.changes.wait_async(has_changed, self._left_for_change_s(deadline_s))
             self._left_for_change_s(deadline_s)

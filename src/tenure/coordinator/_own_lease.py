@@ -69,7 +69,7 @@ class OwnLease:
 
     @property
     def aio(self) -> AsyncOwnLease:
-        """The asyncio version of this wrapper. Raises `InvalidArgument` if the engine has none."""
+        """The asyncio version of this wrapper. Raises `InvalidArgument` if the engine has no asyncio API."""
         return AsyncOwnLease(self, awaited(self._current_engine()))
 
     def try_lease_read(self) -> int | None:
@@ -128,8 +128,8 @@ class OwnLease:
     def _term_without_loss(self) -> int:
         """Like `_leading_term`, but return `NOT_LEADING` if a loss of leadership may have been reported in that term.
 
-        This has to be inferred from the number of losses. The loss callback is not told the term, and cannot query the
-        engine for it, because the engine may be holding a lock.
+        We infer this from the number of losses, because the loss callback does not know the term. The callback cannot
+        ask the engine either, since the engine may be holding a lock.
         """
         before, losses = self._observed, self._losses
         term = self._leading_term()

@@ -1,4 +1,4 @@
-"""The arguments of `tenure.open`, in a form that processes sharing a member can exchange and compare."""
+"""The arguments of `tenure.open`, in a form that can be exchanged and compared between processes sharing a member."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class MemberArguments:
 
 
 def differences(given: Mapping[str, Any], running: Mapping[str, Any]) -> dict[str, str]:
-    """Compare the arguments with the running member's, and describe each difference, keyed by argument name."""
+    """Return `{name: description}` for each given argument that differs from what the running member uses."""
     running = {"cluster": UNNAMED, "member_id": 1, "config": DEFAULT_SETTINGS, **running}
     return {name: text for name, value in given.items() if (text := difference(name, value, running.get(name)))}
 

@@ -39,7 +39,7 @@ class Probe(contextlib.ExitStack):
     """A temporary host that keeps dialling the peers until it is closed."""
 
     def __init__(self, given: MemberArguments, spare: str) -> None:
-        """Start probing. Uses the directory `spare` if no temporary directory is writable, as in some containers."""
+        """Start probing. `spare` is the fallback if no temporary directory is writable, as in some containers."""
         super().__init__()
         members = dict(given.members or {})
         self._others = members.keys() - {given.member_id or 1}
@@ -81,5 +81,5 @@ def temporary_directory(spare: str) -> tempfile.TemporaryDirectory[str]:
 
 
 def is_not_about_probe(record: logging.LogRecord) -> bool:
-    """Filter out log records about the probe, which would advise the operator to make it a member."""
+    """Filter out log records about the probe, since they would advise the operator to add it as a member."""
     return str(STRANGER) not in record.getMessage()

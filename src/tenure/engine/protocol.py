@@ -1,9 +1,9 @@
 """The protocols that an engine implements, and the value types that they use.
 
 An `Engine` replicates commands. `LeaseProvider` is an optional capability that a coordinator detects with `isinstance`.
-If an engine lacks it, or reports a lease duration of zero, every read is confirmed with a quorum instead. `LeaseReader`
-is for engines that manage the lease themselves and can check it in a single compiled call. `Members` is for engines
-whose membership can change at run time.
+If an engine is not a `LeaseProvider` or reports a lease duration of zero, every read is confirmed with a quorum.
+`LeaseReader` is for engines that manage the lease themselves and can check it in a single compiled call. `Members` is
+for engines whose membership can change at run time.
 
 Timeouts are in seconds. None means the engine's default, and `math.inf` means no limit.
 """
@@ -308,7 +308,7 @@ class Engine(Protocol):
         ...
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """Stop the member. May be called repeatedly and from several threads; all wait for the same shutdown.
+        """Stop the member. May be called repeatedly and from several threads; all calls wait for the same shutdown.
 
         Args:
             graceful: whether to transfer leadership and let accepted calls finish first.
@@ -320,8 +320,8 @@ class Engine(Protocol):
 def healthy(engine: Engine) -> bool:
     """Whether a member is running, knows a leader, has caught up since it started, and is not stuck.
 
-    A member has caught up once a linearizable read has succeeded on it. It is stuck if its state machine hangs, or if
-    it has waited ten seconds for a working link to the leader, a message from a leader, or a log write.
+    A member has caught up once it has completed a linearizable read. It is stuck if its state machine hangs, or if it
+    has waited ten seconds for any of these: a working link to the leader, a message from a leader, or a log write.
     """
     takes_part = engine.state not in (State.FAILED, State.CLOSED) and engine.leader is not None
     return takes_part and not getattr(engine, "_is_catching_up", False) and not getattr(engine, "_is_stuck", False)
@@ -332,7 +332,7 @@ class Members(Protocol):
     """An engine whose membership can change at run time. Changes must be made on the leader.
 
     Each change returns the resulting membership once this member has applied it. Only one change may be in progress at
-    a time. Besides the errors that each method lists, all of them can raise:
+    a time. In addition to its own errors, each method that makes a change can raise:
 
     - NotLeader: this member is not the leader. The error names the leader.
     - ChangeInProgress: an earlier change has not been applied yet; nothing was submitted, and a retry may succeed.
@@ -409,8 +409,8 @@ class Members(Protocol):
     def replace(self, id: int, *, timeout: float | None = None) -> Membership:
         """Replace a voter that has restarted after losing its disk. The new member uses the same address.
 
-        Returns when the new member is a voter. The leader does this automatically, at most a few times a day, unless
-        `Config.replace_lost_members` is off.
+        Returns once the new member is a voter. If `Config.replace_lost_members` is on, the leader replaces such voters
+        automatically, up to a few times a day.
 
         Args:
             id: the voter's old id.
@@ -498,8 +498,8 @@ class Members(Protocol):
 class LeaseProvider(Protocol):
     """An engine that provides what a coordinator needs to maintain a lease. Reading the properties never raises.
 
-    Every commit and quorum read on the leader renews the lease, which is timed from just before the call began. For
-    this to be safe, the engine must guarantee the following:
+    Every commit and quorum read on the leader renews the lease. The new lease period starts just before the call was
+    made. For this to be safe, the engine must guarantee the following:
 
     - Once a majority has acknowledged a message, no other member can be elected until the leader's clock has advanced
       by `lease_duration_ns` since the message was sent. This must hold despite clock drift and voter restarts.
@@ -513,8 +513,8 @@ class LeaseProvider(Protocol):
       effect.
 
     After a callback reports a loss of leadership, quorum reads do not start a lease until the member commits a command
-    or becomes the leader in a later term. After several reported losses, a later term alone is not enough: a read must
-    also have found the member to be a non-leader since then.
+    or becomes the leader in a later term. If several losses were reported, a later term is not enough: since the last
+    loss, a read must also have observed that the member was not the leader.
     """
 
     @property

@@ -1,4 +1,4 @@
-"""Reports when this member's result for a call differs from the one the caller received. This is not fatal."""
+"""Reports when this member's result for a call differs from what the caller received. A mismatch is not fatal."""
 
 from __future__ import annotations
 

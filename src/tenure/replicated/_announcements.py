@@ -89,7 +89,7 @@ class Announcements:
                 time.sleep(PAUSE_S / 4)
 
     def wait(self, limit_s: float) -> None:
-        """Wait until `is_ready`."""
+        """Wait up to `limit_s` for `is_ready` to become true."""
         self._engine._calls.check()
         self._machine.is_awaited = True
         self._ended.wait_for(self._has_ended, limit_s)
@@ -120,7 +120,7 @@ class Announcements:
         announced, forms = self._allowed
         try:
             return forms.get(shape) if announced is self._machine.last_announced else None
-        except TypeError:  # unhashable, so not a method
+        except TypeError:  # the caller passed something unhashable instead of a method
             return None
 
     def name_of(self, shape: Shape) -> str:
@@ -152,7 +152,7 @@ class Announcements:
             )
         declared = declared_by(type(self._machine.owner), name)
         if declared and self._members_among(tuple(id for id in announced if KNOWS_RAISES not in announced[id])):
-            return CallForm(name)  # not cached: removing a member would not clear the cache
+            return CallForm(name)  # do not cache this, since it would go stale if the outdated members were removed
         allowed = self._allowed
         if allowed[0] is not announced or len(allowed[1]) >= MAX_SHAPES:
             allowed = self._allowed = (announced, {})

@@ -4,10 +4,10 @@ Each request has a *slot* (a random id, used for one request at a time) and a se
 table stores the latest number and answer for each slot, and evicts the oldest slot when it is full. The *horizon* is
 the highest log index of any evicted request.
 
-A request also carries `after_index`, a log index that was already applied when the request was first sent. Every copy
-of the request therefore has a higher index. If the slot is unknown and `after_index >= horizon`, the request must be
-new. With a lower `after_index`, the request may already have run, so it is rejected as too old. Slots are evicted by
-count and never by size, because pickle sizes may differ between members.
+A request also carries `after_index`, an index that was already applied when the request was first sent, so every copy
+of the request comes later in the log. If the slot is unknown and `after_index >= horizon`, no copy can have been
+evicted, so the request is new. With a lower `after_index`, the request may already have run, and is rejected as too
+old. Slots are evicted by count and never by size, because pickle sizes may differ between members.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ if TYPE_CHECKING:
 
 __all__ = ["FORGOTTEN", "AnswerTable"]
 
-# MAX_SLOTS affects which requests are rejected as too old, so it must be the same in every version.
+# MAX_SLOTS affects which requests are rejected as too old, so it must be the same in every version of tenure.
 MAX_SLOTS = 65_536
 SMALL_BYTES = 256
-MAX_LARGE_BYTES = 32 << 20  # the total size of all answers larger than `SMALL_BYTES`
+MAX_LARGE_BYTES = 32 << 20  # limits the total size of all answers larger than `SMALL_BYTES`
 
 
 class AnswerTable:

@@ -1,8 +1,8 @@
-"""An *appendix* is a metadata dictionary appended to a pickle. The older release `3dd9f532` ignores it. The format is:
+"""An *appendix* is a metadata dictionary appended to a pickle, in this format:
 
     pickle;  the pickled dictionary;  the dictionary's size in 4 bytes;  MARK
 
-A pickle ends with ".", so the last byte shows whether there is an appendix.
+A pickle ends with ".", so the last byte shows if there is an appendix. The older release `3dd9f532` ignores appendices.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ CLASS_ATTRIBUTES = "c"  # in snapshots: set if a second pickle with class attrib
 
 
 def appendix(values: dict[str, Any]) -> bytes:
-    """Encode `values` as an appendix, omitting empty ones."""
+    """Encode `values` as an appendix, omitting items whose value is falsy."""
     if not (values := {key: value for key, value in values.items() if value}):
         return b""
     data = pickle.dumps(values, PROTOCOL)

@@ -4,8 +4,8 @@ At startup, each member writes an *announcement* to the log, proposing initial v
 value announced for an attribute wins. Until one is announced, the value from `__init__` serves as a placeholder, so
 that older commands can be replayed. Snapshots omit a placeholder unless a command has changed it.
 
-Snapshots are restored into the existing object, and never refer to its class by name. Only the apply thread modifies
-the object.
+A snapshot is restored into the existing object, and never names the object's class. Only the apply thread modifies the
+object.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ class Attributes:
 
     Attributes:
         owner: the user's object.
-        of_class: tracks its class attributes; None until an engine opens the object.
-        trial: checks the results of `dump`.
+        of_class: tracks the object's class attributes; None until an engine opens the object.
+        trial: checks that the output of `dump` can be loaded.
     """
 
     def __init__(self, owner: object) -> None:
@@ -152,7 +152,7 @@ class Attributes:
 
 
 def check_local_names(owner: object) -> frozenset[str]:
-    """Return the names marked with `@local`. Raises if any is an instance attribute, as those are always replicated."""
+    """Return the `@local` names. Instance attributes are always replicated, so this raises if one is marked local."""
     cls = type(owner)
     names = local_names(cls, cls)
     if own := sorted(names.intersection(vars(owner))):

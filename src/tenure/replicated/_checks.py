@@ -16,12 +16,12 @@ from tenure.replicated._outcomes import EXCEPTION, REFUSAL, RESULT
 
 __all__ = ["FIRST_NUMBER", "check_of", "contradicts", "differs", "next_number"]
 
-# These must not change: members of different releases compare their checksums.
+# These values must not change, because members running different versions of tenure compare checksums.
 FIRST_NUMBER = MARK = 1 << 63
 CHECK_BITS = 24
 CHECK_MASK, KIND_MASK = (1 << CHECK_BITS) - 1, 3
 KINDS = {RESULT: 1, REFUSAL: 2, EXCEPTION: 3}  # forgotten and cancelled answers have no kind
-MAX_BYTES = 256  # larger results are compared only by the kind of answer
+MAX_BYTES = 256  # for larger results, only the kind of answer is compared
 
 FRAMING = frozenset({"PROTO", "FRAME", "MEMOIZE", "STOP"})
 SCALAR_OPCODES = frozenset({"NONE", "NEWTRUE", "NEWFALSE", "BININT", "BININT1", "BININT2", "LONG1", "BINFLOAT"}).union(

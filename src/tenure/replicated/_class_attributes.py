@@ -5,8 +5,8 @@ Values are compared only on snapshot, restore and close. Unchanged attributes ar
 redefine them. Each attribute that joins the state causes a warning, because it might be just a cache.
 Attributes marked with `@local` are ignored.
 
-If several members in one process use the same class, its attributes cannot be replicated. Neither can module globals or
-attributes of other classes, since code outside commands may also modify them. Such changes are only logged.
+Class attributes cannot be replicated if several members in one process share the class. Module globals and attributes
+of other classes are never replicated, since code outside commands may also modify them. We only log such changes.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ Key: TypeAlias = tuple[Any, str]  # (class, module or `FieldCounter`; attribute 
 Stored: TypeAlias = dict[tuple[str, str], tuple[object, ...]]
 
 MISSING = object()
-FRAMES_AT_CLOSE = 16  # pickle frames of 64 KiB; larger attributes are not compared on close
+FRAMES_AT_CLOSE = 16  # on close, skip comparing attributes larger than this many 64 KiB pickle frames
 SLOW_S = 0.01  # comparing an attribute counts as slow if it takes this much CPU time
 SHARED = "several members in this process share the class"
 
@@ -177,7 +177,7 @@ class ClassAttributes:
         return Sample(value, data, outline_of(value) if data is None else None)
 
     def _note_cost(self, key: Key, spent_s: float) -> None:
-        """Warn after two slow comparisons in a row. A single one may be due to garbage collection."""
+        """Warn if comparing an attribute is slow twice in a row. One slow comparison may just be garbage collection."""
         if spent_s < SLOW_S:
             self._were_slow.discard(key)
         elif key not in self._were_slow:

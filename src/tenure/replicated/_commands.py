@@ -22,7 +22,7 @@ Parameters: TypeAlias = tuple[tuple[str, str, bool], ...]  # each is (name, kind
 Declared: TypeAlias = tuple[type[Exception], ...]
 
 MARK = "_tenure_command"  # the attribute that holds a command's declared exceptions
-NEVER_DECLARED = (MemoryError, RecursionError)  # another member may have more memory or stack
+NEVER_DECLARED = (MemoryError, RecursionError)  # a member with more memory or stack might not raise these
 
 
 @overload

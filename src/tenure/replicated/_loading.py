@@ -1,8 +1,8 @@
 """The fast path for unpickling calls and answers. Anything unusual falls back to a `Reader`.
 
 The common case is inlined into one function, because Python calls are slow in a thread that has just woken up with cold
-CPU caches. pickle uses the calling module's `__import__`, so this module overrides that function to abort the fast path
-rather than block on an import.
+CPU caches. The fast path must not block on an import, so this module overrides `__import__` to abort instead. This
+works because pickle uses the calling module's `__import__`.
 """
 
 from __future__ import annotations

@@ -99,7 +99,7 @@ def encode_refusal(refusal: Refused) -> bytes:
 
 
 def decode_refusal(answer: bytes) -> Refused:
-    """Rebuild a `Refused` error. The answer also holds a plain copy, which supplies any part that fails to unpickle."""
+    """Rebuild a `Refused` error. Parts that fail to unpickle are taken from a non-pickled copy in the answer."""
     fields, text = pickle.loads(answer[1:])
     plain = refusal_from_bytes(text)
     with ignoring_errors:  # loading can fail, for example if the class exists only in newer code

@@ -1,7 +1,7 @@
 """Test-loads a snapshot before it replaces the log, since pickle can write data that it cannot read back.
 
-The test must not affect live objects. It therefore uses a scratch instance (the *stand-in*) in place of the user's
-object, and is skipped if the state contains a singleton or an object with a finalizer.
+To avoid affecting live objects, the test uses a scratch instance (the *stand-in*) in place of the user's object. For
+the same reason, it is skipped if the state contains a singleton or an object with a finalizer.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class Trial:
             )
 
     def load(self, data: bytes) -> None:
-        """Load a state, and discard it."""
+        """Unpickle a state to check that it loads, then discard it."""
         if self._stand_in is None:
             self._stand_in = new_stand_in(self._root)
         try:
@@ -102,7 +102,7 @@ def module_of(cls: type, method: str) -> str:
 
 
 def may_reuse_objects(cls: type) -> bool:
-    """Whether `cls.__new__` is Python code from outside the standard library, and so may reuse instances."""
+    """Whether `cls.__new__` may reuse instances. We assume so if it is Python code outside the standard library."""
     new: object = cls.__new__
     if not isinstance(new, types.FunctionType) or issubclass(cls, tuple):
         return False

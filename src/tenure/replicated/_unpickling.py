@@ -143,7 +143,7 @@ class CompiledUnpickler(pickle.Unpickler):
 
 
 class ConvertingUnpickler(pickle._Unpickler):
-    """Converts changed fields. Uses the much slower pure-Python unpickler, since only that exposes object state."""
+    """Converts changed fields. Extends the much slower pure-Python unpickler, since the C one hides object state."""
 
     reader: Reader
     stack: list[Any]

@@ -1,4 +1,4 @@
-"""`workload`: runs a replicated class in the simulator, and compares its results with an unreplicated instance."""
+"""`workload`: runs a replicated class in the simulator and checks the results against an unreplicated instance."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Closing snapshots, which save a replicated object's state at shutdown in a `closed-INDEX-TERM-FINGERPRINT` file.
 
-They supplement the log and the regular snapshots, so if a file is lost or unreadable, the state can be rebuilt by
-replaying the log. Releases up to commit `3dd9f532` ignore these files. Callers must hold the directory lock.
+These files only supplement the log and the regular snapshots. If one is lost or unreadable, replaying the log rebuilds
+the state. Versions of tenure up to commit `3dd9f532` ignore them. Callers must hold the directory lock.
 """
 
 from __future__ import annotations

@@ -20,14 +20,14 @@ BUILT = "upgraded"
 
 
 def convert_former(directory: str | os.PathLike[str], cluster_id: bytes, member_id: int) -> None:
-    """Convert the directory if it has the first release's format and belongs to this member.
+    """Convert the directory if it is in the legacy store format and belongs to this member.
 
     Raises:
         StorageError: the directory cannot be converted. Nothing was changed.
     """
     if not (Path(directory) / BUILT).exists() and not is_former(directory):
         return
-    from tenure.engine._directory import first_store  # rarely needed
+    from tenure.engine._directory import first_store  # imported lazily because it is rarely needed
 
     logger.warning("%s was written by the first version of tenure and is being converted", directory)
     upgraded = first_store.upgrade(directory, owner=(cluster_id, member_id))

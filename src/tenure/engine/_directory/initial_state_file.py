@@ -1,6 +1,6 @@
 """Reads and writes the `initial-state` file, a snapshot of a Python state machine taken before its first command.
 
-Releases up to commit `39ca597c` ignore the file. Callers must hold the directory lock.
+Versions of tenure up to commit `39ca597c` ignore the file. Callers must hold the directory lock.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Resolves the path of a data directory, expanding `~` as a shell would and rejecting URLs.
 
-Earlier versions took such paths literally, and created a folder named `~`, for example. If that folder already contains
-data, it is still used, and a warning is logged.
+Earlier versions took such paths literally, so they could create a folder named `~`. If a folder like that already
+contains data, we keep using it and log a warning.
 """
 
 from __future__ import annotations

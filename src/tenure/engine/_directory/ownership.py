@@ -23,7 +23,7 @@ RESTORE = "`tenure restore --id ID --members ID,ID,...`"
 
 
 def explain_foreign(error: ForeignCluster, directory: str, cluster: uuid.UUID, member_id: int) -> ForeignCluster:
-    """Return an error that names the directory's owner and the member that tried to open it.
+    """Return an error that says which member owns the directory and which member tried to open it.
 
     If the directory does belong to this member, `error` must be about a single stray file, and is returned unchanged.
     """

@@ -1,9 +1,9 @@
 """The `replaced` file, which lists the clusters that `tenure recover` has replaced anywhere in a multi-group store.
 
-Clusters are listed by *identity*, a random id that is chosen when a cluster is created or restored. The name would not
-be enough, because a group restored from a backup keeps its name. When a backup is restored to several members, the
-identity is instead derived from the backup and the member ids, so repeating that restore gives the same identity.
-Earlier releases ignore the file.
+Clusters are listed by *identity* rather than by name, because a group restored from a backup keeps its name. An
+identity is normally a random id, chosen when the cluster is created or restored. However, when a backup is restored to
+several members, the identity is derived from the backup and the member ids, so repeating that restore gives the same
+identity. Earlier releases ignore the file.
 """
 
 from __future__ import annotations

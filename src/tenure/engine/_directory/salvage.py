@@ -102,7 +102,7 @@ def short_segments(reader: LogReader) -> Iterator[str]:
 
 
 def listed_snapshots(folder: Path) -> Iterator[tuple[int, Snapshot]]:
-    """Yield the group, index and term of each snapshot file, parsed from its name."""
+    """Yield the group, index and term of each snapshot, as given by its file name."""
     for name in filter(None, (SNAPSHOT.fullmatch(path.name) for path in sorted(folder.glob("snap-*")))):
         yield int(name[1], 16), Snapshot(int(name[2], 16), int(name[3], 16))
 
@@ -150,7 +150,7 @@ def content_of(path: Path) -> bytes:
 
 
 def owner_of_log(folder: Path) -> tuple[uuid.UUID, int] | None:
-    """Return the cluster id and member id from the intact segment headers, or None unless they all agree."""
+    """Return the cluster id and member id if the intact segment headers agree on them, otherwise None."""
     owners = {intact_header(content_of(path)) for path in folder.glob("wal-*.log")}
     ids = [(uuid.UUID(bytes=owner[0]), owner[1]) for owner in owners if owner is not None]
     return ids[0] if len(ids) == 1 else None
@@ -254,7 +254,7 @@ def closed_states(folder: Path) -> Iterator[tuple[Snapshot, list[bytes]]]:
 
 
 def end_of(start: Snapshot, entries: list[Entry]) -> tuple[int, int]:
-    """Return a log's last term and index. As in an election, the greater pair is more up to date."""
+    """Return a log's last term and index. As in an election, the log with the greater pair is more up to date."""
     last = entries[-1] if entries else start
     return last.term, last.index
 

@@ -12,13 +12,13 @@ SUFFIX = re.compile(r"/\d+-of-\d+$")
 
 
 class Share(NamedTuple):
-    """A group's zero-based number and the group count. They determine key placement, so they must not change."""
+    """A group's zero-based number and the total number of groups. Neither may change, as they decide where keys go."""
 
     group: int
     groups: int
 
     def cluster_in(self, store: str) -> str:
-        """Return this group's cluster name. It includes both numbers, so a mismatched directory or peer is rejected."""
+        """Return a cluster name that includes `group` and `groups`, so a mismatched directory or peer is rejected."""
         return f"{store}/{self.group}-of-{self.groups}"
 
     def __str__(self) -> str:

@@ -7,7 +7,7 @@ The new files are built in one subdirectory, and the old ones are kept in anothe
     BUILT/moved exists         no old file is left; the new ones are moved in, ending with `identity`
     no BUILT/identity          done, except for the cleanup
 
-A directory that has files but no identity cannot be opened until the exchange is completed.
+A directory that has files but no `identity` file cannot be opened until the swap is complete.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ STAY = ("lock", COMPLETE, MOVED)
 
 
 def pending(folder: Path, built: str) -> bool:
-    """Whether an interrupted exchange must be finished before the directory can be used."""
+    """Whether an interrupted swap must be finished before the directory can be used."""
     new = folder / built
     if (new / MOVED).exists():
         return (new / IDENTITY).exists()

@@ -28,7 +28,7 @@ def note_build(directory: str | os.PathLike[str], *, sync: bool) -> None:
 
 
 def written_by(directory: str | os.PathLike[str]) -> str | None:
-    """Return the version that last wrote to this directory, or None if it left no record."""
+    """Return the version of tenure that last wrote to this directory, or None if no version is recorded."""
     try:
         with (Path(directory) / FILE_NAME).open(encoding="utf-8") as text:
             return text.read(MAX_CHARACTERS).strip() or None

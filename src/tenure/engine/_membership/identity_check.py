@@ -1,9 +1,9 @@
 """Checks a host's identity before it is added to a group.
 
-The host might already be running a separate group with the same name. If it were added, it would conclude that it had
-founded its own group by mistake, and stop (docs/internals/lease-safety.md, rule 9). To prevent this, the leader first
-connects to the host, which identifies its group in the handshake or in its first frame. A host that is down or does not
-respond in time can still be added, on the assumption that it will start with an empty directory.
+The host might already be running a separate group with the same name. Adding such a host would make it conclude that
+its own group was founded by mistake, and shut down (docs/internals/lease-safety.md, rule 9). To prevent this, the
+leader first connects to the host, which identifies its group in the handshake or in its first frame. A host that is
+down or does not respond in time can still be added, on the assumption that it will start with an empty directory.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 __all__ = ["meet"]
 
-TIMEOUT_NS = 5_000_000_000  # an unreachable host is detected before this timeout
+TIMEOUT_NS = 5_000_000_000  # long enough to detect that a host is unreachable
 TURNED_AWAY = "turned_away"  # the host rejected the handshake; keep polling to find out why
 
 

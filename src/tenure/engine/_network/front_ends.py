@@ -1,6 +1,6 @@
 """Front ends: compiled servers that run on a host's event loop.
 
-An engine implements no client protocol itself, and relies on the front ends that its creator supplies.
+An engine implements no client protocol itself. The code that creates the engine supplies the front ends.
 """
 
 from __future__ import annotations
@@ -30,5 +30,5 @@ class HostFacts(NamedTuple):
     other_groups: tuple[KeyValueMachine, ...] = ()  # the state machines of all groups but the first
 
 
-# Called once, before the directory is touched. Returns None if there is nothing to serve.
+# A factory is called once, before the data directory is touched. It returns None if there is nothing to serve.
 FrontEndFactory: TypeAlias = "Callable[[HostFacts], FrontEnd | None]"

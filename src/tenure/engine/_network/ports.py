@@ -23,8 +23,8 @@ MAX_TRIES = 1000
 def reserved_ports(count: int) -> Iterator[list[int]]:
     """Reserve and yield free ports. No other tenure process picks them until the block exits.
 
-    Each port has a socket that is bound but does not listen. A server that sets SO_REUSEADDR, as members do, can still
-    listen on the port. The port thus stays reserved before the server starts and while it is down.
+    Each port is held by a socket that is bound but not listening, so it stays reserved before its server starts and
+    while the server is down. A server that sets SO_REUSEADDR, as members do, can still listen on the port.
 
     Raises:
         AddressUnavailable: too few ports are free.

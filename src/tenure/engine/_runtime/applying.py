@@ -2,7 +2,7 @@
 
 The host never calls into Python, so this thread asks it for work: committed commands to apply, or a snapshot to take or
 restore. If the state machine raises an exception, the thread reports it to the host, which either sends a snapshot to
-roll back to or stops sending work. While changing the state, the thread holds a lock that excludes `Coordinator.read`.
+roll back to or stops sending work. While changing the state, the thread holds a lock that blocks `Coordinator.read`.
 """
 
 from __future__ import annotations
@@ -43,8 +43,8 @@ __all__ = ["ApplyPump"]
 logger = get_logger("tenure.engine")
 
 ENTRY_NORMAL, ENTRY_HOST = 0, 4  # see `_raft/types.pxd`
-HASH_EVERY = 4096  # in entries; must be equal on all members, so that they hash at the same indexes
-# The delay between stopping reads and rolling back. It gives readers that do not take the lock time to finish. Only a
+HASH_EVERY = 4096  # entries between state hashes; all members must agree, so that they hash at the same indexes
+# How long to wait between stopping reads and rolling back, so that readers that bypass the lock can finish. Only a
 # custom `StateMachine` has such readers.
 GRACE_S = 0.1
 MARK_EVERY_S = 0.4  # throttles `store_passed`, since a wait for work can return early under load
@@ -104,7 +104,7 @@ class ApplyPump:
                     self._rest()
                 elif not self._do(*work):
                     break
-            except Exception:  # out of memory; the batch is not delivered again, so the member must stop
+            except Exception:  # out of memory; the host will not resend the batch, so the member must stop
                 logger.exception("failed to deliver committed commands or their results")
                 self._fail(Code.MEMORY)
                 break
@@ -212,7 +212,7 @@ class ApplyPump:
         return True
 
     def _replay(self, machine: ObjectMachine, index: int, data: bytes) -> bytes | None:
-        """Replay a command instead of trusting an incomplete closing snapshot. On failure, load the snapshot anyway."""
+        """Replay a command. If it fails and an incomplete closing snapshot covers it, fall back to that snapshot."""
         fallback = self._start.fallback
         if fallback is None or index > fallback.closed.last_index:
             return machine.apply_one(index, data)
@@ -319,7 +319,7 @@ class ApplyPump:
         return True
 
     def _pieces(self, index: int, term: int) -> Iterable[bytes]:
-        """Return the chunks to restore. Prefer the closing snapshot if it is newer, so its calls are not replayed."""
+        """Return the chunks to restore, using the closing snapshot if it is newer to avoid replaying calls."""
         if self._start.closed is not None and index < self.closed_index:
             return self._start.closed.read()
         return self._edge.pieces(index, term) if index else iter(self._start.initial)
@@ -336,4 +336,4 @@ def answer_for_host(answer: object) -> object:
     """Convert a command's result to the form that the host expects."""
     if isinstance(answer, Refused):
         return (refusal_to_bytes(answer),)
-    return NotImplemented if isinstance(answer, tuple) else answer  # to the host, a tuple means a refusal
+    return NotImplemented if isinstance(answer, tuple) else answer  # the host would mistake a tuple for a refusal

@@ -1,4 +1,4 @@
-"""The Python thread that handles a host's events. `applying.py` has the thread for Python state machines.
+"""The Python thread that handles a host's events. For the thread that runs Python state machines, see `applying.py`.
 
 The host never calls into Python, so this thread fetches the events. It exits soon after the host stops, and holds no
 reference to the engine. Exceptions from callbacks are logged and dropped.
@@ -100,7 +100,7 @@ class Leadership:
         *,
         group: int = 0,
     ) -> None:
-        """`follow` is called on the events thread with the kind and the code of every event."""
+        """`follow` is a callback that receives each event's kind and code on the events thread."""
         self._core = core
         self._lifecycle = lifecycle
         self._follow = follow
@@ -112,7 +112,7 @@ class Leadership:
         self._hung_index = 0
         self._seen = (State.FOLLOWER, 0, 0)
         self._group = group
-        self._of_group = f" of group {group}" if group else ""  # messages do not name the first group
+        self._of_group = f" of group {group}" if group else ""  # messages omit the group number for group 0
 
     def register(self, fn: Callable[[], None]) -> Callable[[], None]:
         """Call `fn` after each loss of leadership. Returns an idempotent function that unregisters it."""
@@ -170,7 +170,7 @@ class Leadership:
                 "member %d: nothing has arrived from member %d for six seconds, so this member is reconnecting; if "
                 "that member is running, check the network and any proxy between them",
                 member,
-                leader,  # for this event, the field holds the peer's id
+                leader,  # for this event, `leader` holds the peer's id
                 extra={"event": "silent_peer", "member": member, "peer": leader},
             )
         self._follow(kind, code)
@@ -214,7 +214,7 @@ class Leadership:
         member = self._core.member_id
         extra = {"event": "role", "member": member, "state": str(state), "term": term, "leader": leader}
         logger.log(
-            logging.DEBUG if self._group else logging.INFO,  # a host can have hundreds of groups
+            logging.DEBUG if self._group else logging.INFO,  # avoid flooding the log if there are hundreds of groups
             "member %d%s is %s in term %d, leader %s",
             member,
             self._of_group,

@@ -1,8 +1,8 @@
 """Finds the code that a state machine can run, and computes its fingerprint.
 
-The walk starts at the class and its bases. It follows references to functions, classes, modules and constants within
-the user's modules. From other modules it records only names. Immutable values count as constants, and so do containers
-with uppercase names. A name that the code assigns to is never a constant.
+We walk the code starting from the machine's class and its bases, following references to functions, classes, modules
+and constants within the user's modules. For other modules, only names are recorded. Immutable values count as
+constants, and so do containers with uppercase names. A name that the code assigns to is never a constant.
 
 Class attributes that are declared local (not replicated) are walked last. They affect the fingerprint, but anything
 reachable only through them is not treated as state.
@@ -54,7 +54,7 @@ WRAPPERS: Mapping[type, tuple[str, ...]] = {
     type(functools.cache(len)): ("__wrapped__",),
 }
 
-# Caches each constant's first description, so that members opened after a constant is mutated get the same fingerprint.
+# Each constant's description when first seen, so that mutating it cannot give later members a different fingerprint.
 first_descriptions: dict[int, tuple[object, str]] = {}
 
 
@@ -98,7 +98,7 @@ class Reach:
         counters: the globals that the code uses as counters, as (module, name) pairs.
         containers: the global dicts, lists and sets that the code uses, in the same form.
         sentinels: the names of the constants that are a bare `object()`.
-        assigns_by_text: whether the code calls `setattr` or `delattr`, so that `assigned` is incomplete.
+        assigns_by_text: whether the code calls `setattr` or `delattr`, in which case `assigned` is incomplete.
     """
 
     def __init__(self, machine: object, local_names: Callable[[type], frozenset[str]] = lambda _: frozenset()) -> None:
@@ -214,7 +214,7 @@ class Reach:
                     namespaces.append(vars(value))
 
     def _imports(self, steps: list[dis.Instruction], namespace: Mapping[str, object]) -> Iterator[types.ModuleType]:
-        """Yield the already loaded user modules that a function imports."""
+        """Yield the user modules that a function imports, skipping any that are not loaded yet."""
         for step in steps:
             if step.opname == "IMPORT_NAME":
                 for name in (step.argval, f"{namespace.get('__package__')}.{step.argval}".rstrip(".")):
@@ -224,7 +224,7 @@ class Reach:
     def _follow_annotations(
         self, annotated: Any, namespace: Mapping[str, object], left_out: frozenset[str] = frozenset()
     ) -> None:
-        """Follow the classes in annotations, which may be the only mention of a command's argument types."""
+        """Follow the classes named in annotations, since a command's argument types may appear nowhere else."""
         try:
             pending = [annotation for name, annotation in annotated.__annotations__.items() if name not in left_out]
         except (AttributeError, NameError):  # since Python 3.14, reading annotations evaluates them

@@ -1,8 +1,8 @@
 """Warns when a store is at or near its memory limit. Logs once, and shows a notice until space is freed.
 
-A transaction that would exceed the limit is rolled back entirely. A store can therefore reject every write while
-staying just below its limit, so the warning threshold is slightly lower. Evictable data does not count, since it is
-normal for a cache to be full.
+The warning threshold is slightly below the limit. This is because a transaction that would exceed the limit is rolled
+back entirely, so a store can reject every write without ever reaching its limit. Evictable data does not count, since
+it is normal for a cache to be full.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ CALM = 0.9  # warn again only after usage has dropped below this fraction
 
 
 class StoreUse(NamedTuple):
-    """A store's memory usage. `is_set` means that the limit comes from `max_memory_bytes`, not the address space."""
+    """A store's memory usage. The limit is `max_memory_bytes` if `is_set`, otherwise what its address space holds."""
 
     group: int
     used_bytes: int

@@ -1,8 +1,8 @@
 """Controls when readers may access a Python state machine.
 
-The apply thread holds the lock while it changes the machine. Readers must never see an inconsistent state, or one older
-than they have already seen. After a command fails, the lock is therefore held until the state has been rolled back and
-the preceding commands have been replayed.
+The apply thread holds the lock while it changes the machine. If a command fails, the thread keeps the lock until the
+state has been rolled back and the preceding commands have been replayed. This ensures that readers never see an
+inconsistent state, or a state older than one they have already seen.
 
 Releasing the lock after every command would cause too many thread switches. Instead, the apply thread holds it for a
 whole batch, and pauses between commands once a reader has waited for `TURN_S`. Since a reader in a busy event loop may
@@ -36,7 +36,7 @@ __all__ = ["GuardedMachine"]
 logger = get_logger("tenure.engine")
 
 TURN_S = 0.002
-MIN_PAUSE_S, MAX_PAUSE_S = 0.01, 1.0  # bounds on the wait for readers; a reader that misses one pause uses the next
+MIN_PAUSE_S, MAX_PAUSE_S = 0.01, 1.0  # bounds on a pause's time limit; a reader that misses one pause uses the next
 POLL_S = 0.0001
 SLOW_READER_S = 1.0
 REMINDER_STEPS = 30  # repeat the warning after this many `SLOW_READER_S` intervals
@@ -186,7 +186,7 @@ class GuardedMachine:
         return self._has_ended or self._applied.failure != 0 or lifecycle.closing.is_set() or lifecycle.forked
 
     def recent_index(self, max_age_s: float) -> int | None:
-        """Return an index that is stale by less than `max_age_s`, or None. See rule 12 in lease-safety.md."""
+        """Return an index less than `max_age_s` seconds out of date, or None. See rule 12 in lease-safety.md."""
         fresh_ns = self._applied.fresh_ns  # must be read before the clock and the index
         if fresh_ns <= 0 or not 0 <= now_ns() - fresh_ns < max_age_s * self._slowest_rate * 1e9 or self.has_stopped():
             return None

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 __all__ = ["HEALTH_GAUGES", "health_notices"]
 
-HEALTH_GAUGES = ("unreachable_leader", "silent_leader", "log_is_stalled")  # a member is unhealthy unless all are 0
+HEALTH_GAUGES = ("unreachable_leader", "silent_leader", "log_is_stalled")  # a member is unhealthy if any is nonzero
 
 
 def health_notices(member: int, groups: Sequence[Mapping[str, int]]) -> tuple[Notice, ...]:

@@ -60,7 +60,7 @@ def group_folders(mount: Path, path: str) -> list[Path]:
     """Return the directories of a cgroup and its visible ancestors."""
     names = [] if ".." in path.split("/") else [name for name in path.split("/") if name]
     # In a container without a cgroup namespace, `path` is the full host path, but only a subtree is mounted.
-    while names and not os.path.isdir(mount.joinpath(*names)):  # noqa: PTH112 - `Path` raises without permission
+    while names and not os.path.isdir(mount.joinpath(*names)):  # noqa: PTH112 - `Path.is_dir` can raise PermissionError
         del names[0]
     return [mount.joinpath(*names[:depth]) for depth in range(len(names) + 1)]
 

@@ -67,7 +67,7 @@ class ObjectMachine(ABC):
 
     @abstractmethod
     def snapshot_to_check(self) -> tuple[list[bytes], Callable[[], None]]:
-        """Return a snapshot, and a function that raises if it cannot be loaded. Any thread may call the function."""
+        """Return a snapshot and a check function, callable from any thread, that raises if the snapshot won't load."""
 
     @abstractmethod
     def closing_snapshot(self, check_time: Callable[[], None]) -> list[bytes] | None:
@@ -82,7 +82,7 @@ class ObjectMachine(ABC):
 
     @abstractmethod
     def replay_towards(self, pieces: list[bytes]) -> ApplyOne:
-        """Return an `apply_one` for replaying the snapshot's commands. It raises if a command's result has changed."""
+        """Return a variant of `apply_one` that replays the snapshot's commands and raises if a result has changed."""
 
     @abstractmethod
     def admitting_readers(self) -> None:

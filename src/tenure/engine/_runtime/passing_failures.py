@@ -26,7 +26,7 @@ SPARE_BYTES = 256 << 10  # for the small files that are rewritten at startup
 
 
 def transient_failure(engine: NativeEngine) -> str | None:
-    """Return the cause of a transient failure, or None if the member has no such failure."""
+    """Return why the member failed if the failure is transient, otherwise None."""
     try:
         cause = engine.status().failure if engine.state is State.FAILED else None
     except Closed:
@@ -58,7 +58,7 @@ class Reopening:
         self._due_s: float | None = None
 
     def is_due(self, engine: NativeEngine, cause: str) -> bool:
-        """Whether to reopen the member now. Call this periodically; each True counts as an attempt."""
+        """Whether to reopen the member now. Call this periodically. Returning True counts as an attempt to reopen."""
         now = monotonic_s()
         if self._due_s is None:
             if now - self._attempt_s > CALM_S:

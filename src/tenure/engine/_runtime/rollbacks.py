@@ -41,7 +41,7 @@ class Rollbacks:
     """Tracks failed commands for the apply thread. Only `notices` is thread-safe.
 
     Attributes:
-        undecided_index: the index of the last command that raised. It is 0 initially and once that command is skipped.
+        undecided_index: the index of the last command that raised. Starts at 0, and is reset if the command is skipped.
     """
 
     def __init__(
@@ -90,7 +90,7 @@ class Rollbacks:
         self._replay_s = self._replay_began_s = 0.0
 
     def wants_snapshot(self, snapshot_s: float) -> bool:
-        """Whether replays have taken longer than a snapshot would. This policy costs at most twice the optimum."""
+        """Whether replays have cost more time than a snapshot would. This keeps total cost within 2x of optimal."""
         return self._replay_s > max(MIN_REPLAY_S, snapshot_s)
 
     def skipped(self) -> bytes:
@@ -110,7 +110,7 @@ class Rollbacks:
         return self._explanation.encode(errors="backslashreplace")
 
     def notices(self) -> tuple[Notice, ...]:
-        """Return a notice if rollbacks are slowing the member. It omits the exception's text, which may be private."""
+        """Return a notice if rollbacks are slowing the member. Exception messages may be private and are left out."""
         since_s = now_s() - WINDOW_S
         spans = [ended_s - began_s for began_s, ended_s in self._recent.copy() if ended_s > since_s]
         if len(spans) <= 1 or sum(spans) < NOTICE_SHARE * WINDOW_S:

@@ -1,8 +1,8 @@
 """Loads the state from which a Python state machine starts applying its log.
 
-This is the latest snapshot or, failing that, the stored initial state. Neither exists if the machine does not support
-snapshots, and earlier releases did not store the initial state. If there is nothing to load, the user must pass a fresh
-object.
+This is the latest snapshot or, failing that, the stored initial state. There may be nothing to load, either because the
+machine does not support snapshots or because an earlier release did not store the initial state. In that case, the user
+must pass a fresh object.
 
 A replicated object starts from its closing snapshot if that is newer and can be loaded. If the closing snapshot lacks a
 field that the code now requires, we first try replaying the log instead, since the new code may set that field.
@@ -161,7 +161,7 @@ def load_newest(
 
 @contextlib.contextmanager
 def refusing(what: str, remedy: str = "") -> Iterator[None]:
-    """Convert an exception from the state machine to an `InvalidArgument` that aborts the start."""
+    """Convert an exception from the state machine to an `InvalidArgument` that aborts startup."""
     try:
         yield
     except StorageError:

@@ -13,7 +13,7 @@ TOLERATED_MS = 1000
 
 
 def clock_notices(member_id: int, machine: object) -> tuple[Notice, ...]:
-    """Return a notice if the wall clock is more than a second off the time that the members agree on."""
+    """Return a notice if the wall clock differs from the group's agreed time by more than a second."""
     if not isinstance(machine, KeyValueMachine):
         return ()
     ahead_ms = time.time_ns() // 1_000_000 - machine.date_ms()

@@ -22,7 +22,7 @@ DELTA_BYTES = 8
 
 
 class Opcode(IntEnum):
-    """The operation of a command."""
+    """The operation that a command performs."""
 
     SET = 1
     GETSET = 2
@@ -42,7 +42,7 @@ class Opcode(IntEnum):
 
 
 class Flag(IntEnum):
-    """Command options. The first four belong to SET, ABSENT to CAS, and the rest to EXPIREAT."""
+    """Command options. The first four apply to SET, `ABSENT` applies to CAS, and the rest apply to EXPIREAT."""
 
     NX = 1
     XX = 2
@@ -89,7 +89,7 @@ class Command(NamedTuple):
 
 
 def parse(data: bytes, *, inside: bool = False) -> Command | None:
-    """Parse a command, or return None if it is malformed. `inside` means that it is part of a batch."""
+    """Parse a command, or return None if it is malformed. Set `inside` for a command nested in a batch."""
     if len(data) < HEAD.size or data[0] != VERSION:
         return None
     _, number, flags, count, hint, instant = HEAD.unpack_from(data)
@@ -125,7 +125,7 @@ def flags_agree(opcode: Opcode, flags: int, instant: int) -> bool:
 
 
 def split(data: bytes, count: int) -> list[bytes] | None:
-    """Return the command's arguments, or None if their sizes do not add up to its length."""
+    """Return the command's arguments, or None if their sizes do not match the length of `data`."""
     arguments = []
     offset = HEAD.size
     for _ in range(count):

@@ -1,9 +1,8 @@
 """Reads a data directory in the legacy store format, without changing it. The directory must not be in use.
 
-Old segments and snapshots have the same layout as current ones. Only their payloads differ, as the version in the
-identity file indicates. We can therefore reuse the current log reader, by pointing it at a temporary directory with
-symlinks to the segments and an updated identity file. This avoids duplicating the code that distinguishes a torn write
-from corruption.
+Old segments and snapshots have the same layout as current ones. Only the payloads differ, and the identity file records
+their format version. To avoid duplicating the code that distinguishes a torn write from corruption, we reuse the
+current log reader. It reads a temporary directory that holds an updated identity file and symlinks to the segments.
 """
 
 from __future__ import annotations
@@ -116,7 +115,7 @@ def read(folder: Path) -> Source:
     """Read a directory in the legacy store format, without loading the snapshot's contents.
 
     Raises:
-        StorageError: the directory is damaged, and the first release would refuse it too.
+        StorageError: the directory is damaged in a way that the legacy store would also reject.
     """
     identity = (folder / "identity").read_bytes()[:IDENTITY_BYTES]
     roster = members_file.read(folder, "The conversion needs it: copy it from another member")
@@ -172,7 +171,7 @@ def with_current_version(identity: bytes) -> bytes:
 
 @contextlib.contextmanager
 def original_paths_in_errors(links: Path, folder: Path) -> Iterator[None]:
-    """Make errors name the original file instead of the link."""
+    """Rewrite error messages to show the original file's path instead of the symlink's."""
     try:
         yield
     except CorruptLog as error:
@@ -221,8 +220,8 @@ def segment_bytes(segments: list[Path]) -> int:
 def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: Roster) -> tuple[int, bool]:
     """Return the index of the snapshot's last entry, ignoring membership changes, and whether the index is reliable.
 
-    The log usually still contains the snapshot's last entries. If not, as when a new member received the snapshot from
-    the leader, we fall back on the roster, which records additions and removals but not promotions or demotions.
+    The log usually still contains the snapshot's last entries. If not (say, a new member got the snapshot from the
+    leader), we fall back on the roster, which records additions and removals but not promotions or demotions.
     """
     changes = {entry.index for entry in roster.entries if entry.index}
     index = snapshot.index

@@ -189,7 +189,7 @@ class FirstStore:
 
 
 def may_end(command: Command, end: int) -> bool:
-    """Whether the command's flags allow it to change the current expiry time `end`, where 0 means no expiry."""
+    """Whether the command's flags allow changing the key's expiry. `end` is the current expiry, or 0 for none."""
     if end == 0 and (command.opcode is Opcode.PERSIST or command.flags & Flag.ENDING):
         return False
     if command.flags & Flag.ENDLESS:

@@ -152,7 +152,7 @@ def convert(folder: Path, *, dry_run: bool, progress: Progress) -> Upgraded:
         sync_directory(folder)
     except BaseException as error:
         with contextlib.suppress(OSError):
-            remove_built(folder)  # free the space, so that the old version can keep running
+            remove_built(folder)  # free the disk space so that the old version of tenure can still run
         if isinstance(error, DiskFull) or (isinstance(error, OSError) and error.errno in FULL):
             raise DiskFull(
                 f"no space left for {folder}: the new files need as much space as the old ones; nothing was changed",
@@ -164,7 +164,7 @@ def convert(folder: Path, *, dry_run: bool, progress: Progress) -> Upgraded:
 
 
 def remove_built(folder: Path) -> None:
-    """Remove what an interrupted attempt left behind."""
+    """Remove the files left behind by an interrupted conversion."""
     with contextlib.suppress(FileNotFoundError):
         shutil.rmtree(folder / BUILT)
 
@@ -230,7 +230,7 @@ def translate(source: Source) -> Translation:
 
 
 def build(translation: Translation, built: Path, progress: Progress) -> None:
-    """Write the complete new directory durably."""
+    """Write the complete new directory and sync it to disk."""
     source = translation.source
     size = max(source.segment_bytes, LEAST_SEGMENT_BYTES)
     with WriteAheadLog(built, source.cluster_id, source.member_id, segment_bytes=size) as log:
@@ -265,7 +265,7 @@ def copy_snapshot(translation: Translation, into: SnapshotFolder) -> None:
 
 
 def batches(entries: Iterator[NewEntry]) -> Iterator[tuple[int, list[NewEntry]]]:
-    """Yield the running entry count and the next batch to write."""
+    """Split the entries into batches, and yield `(number of entries so far, batch)` for each."""
     batch: list[NewEntry] = []
     size = done = 0
     for entry in entries:
