@@ -53,7 +53,7 @@ class Address:
     Attributes:
         parameters: libpq's connection parameters, or None if a function opens the connections.
         password_file: a file that is read for each connection, so that the password can be rotated.
-        other_passwords: fallback passwords, tried in order if the server rejects the one that last worked.
+        other_passwords: fallback passwords, tried in order if the server rejects the last working password.
     """
 
     def __init__(
@@ -124,7 +124,7 @@ class Address:
             yield address
 
     def connect(self, factor: int = 1, *, is_brief: bool = False) -> psycopg.Connection[Any]:
-        """Open a connection, or raise `ServerError`. This blocks, and may call the application's function.
+        """Open a connection, or raise `ServerError`. Blocks, and calls `source` if that is a function.
 
         `factor` multiplies the default connect timeout. With `is_brief`, the user's own timeout is ignored.
         """
@@ -191,7 +191,7 @@ class Address:
         failure = errors.of_connecting(text := str(error))
         if isinstance(error, psycopg.errors.ConnectionTimeout):
             return errors.Silence(str(failure))
-        # Diagnosis costs a second login, and only `open` needs to know whether the failure is permanent.
+        # Diagnosing costs a second login, so skip it after the first connection: only `tenure.open` needs the result.
         if failure.error is not None or parameters is None or error.pgconn is None or self._has_connected:
             return failure
         if self._diagnosis is None or self._diagnosis[0] != text:
@@ -207,7 +207,7 @@ def parameters_of(url: str) -> dict[str, str]:
         parameters = None
     if parameters is None:
         refuse_unknown_parameter(url)
-    # An unescaped special character makes libpq parse part of the password as the host, port or database name.
+    # If the password has an unescaped special character, libpq mistakes part of it for the host, port or database.
     if (
         parameters is None
         or "@" in parameters.get("host", "").lstrip("@") + parameters.get("dbname", "")

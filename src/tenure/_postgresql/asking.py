@@ -26,7 +26,7 @@ CLOSING_S = 30.0  # how long `close` waits for pending writes and a snapshot
 
 
 def ask(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) -> bytes:
-    """Have the instance execute an encoded request, and return the answer within about `limit_s` seconds.
+    """Submit an encoded request to the instance, and wait up to about `limit_s` seconds for the answer.
 
     An empty request only waits until the local copy of the store is up to date.
     """
@@ -67,7 +67,7 @@ async def ask_async(instance: Instance, request: bytes, limit_s: float, *, is_re
 def result_of(call: Call, instance: Instance) -> bytes:
     if isinstance(outcome := call.outcome, bytes):
         return outcome
-    if outcome is None:  # in a child forked by a signal handler, assume that the parent sends the request
+    if outcome is None:  # if a signal handler forked mid-call, the child must assume that the parent sent the request
         raise late_error(instance.diagnosis(), is_sent=not call.withdraw() or not instance.here[0])
     raise late_error(instance.diagnosis(), is_sent=False) if type(outcome) is Timeout and call.is_forsaken else outcome
 

@@ -47,7 +47,7 @@ MAX_READ_PAUSE_S = 0.25  # each read runs a statement on the application's datab
 
 
 def traits_of(terms: Terms) -> Traits:
-    """Describe how a PostgreSQL store (shared or not) differs from a Raft group."""
+    """Return the traits that distinguish a PostgreSQL store from a Raft store."""
     return Traits(
         max_read_pause_s=MAX_READ_PAUSE_S,
         write_pause_s=WRITE_PAUSE_S,
@@ -85,7 +85,7 @@ class InstanceBackend(Backend):
 
     @property
     def data_scope(self) -> tuple[str, ...]:
-        """A key that identifies the data. It omits the URL, since different URLs can point to the same database."""
+        """A key that identifies the store's data. The URL is omitted, since a database can have several URLs."""
         return ("postgresql", self._terms.address.name)
 
     def _begin(self) -> Local:
@@ -204,7 +204,7 @@ class InstanceBackend(Backend):
         return local.view
 
     def allow_all_kinds(self) -> tuple[int, int, bool]:
-        """Upgrade the store, so that it allows every kind of change that this release can write (rules 24 and 28).
+        """Upgrade the store's format to allow every change that this version of tenure can write (rules 24 and 28).
 
         Returns (old limit, new limit, whether this call enabled seamless epochs). The limit is the highest allowed
         effect kind. See `rows.Epoch` for seamless epochs.
@@ -222,11 +222,11 @@ class InstanceMonitor(Monitor[InstanceBackend]):
     """The `Monitor` of a store in PostgreSQL: reports the status and metrics of this process's instance."""
 
     def diagnosis(self) -> str:
-        """Return an error message suffix that explains timeouts, or "" if this process has no instance yet."""
+        """Return an explanation to append to timeout errors. It is empty if this process has no instance yet."""
         return "" if (local := self.backend._locals.if_made()) is None else local.instance.diagnosis()
 
     def overview(self) -> Overview:
-        """Return the instance's status for the admin page. May block briefly while the tables are measured."""
+        """Return the instance's status for the admin page. May block briefly to query the table sizes."""
         return report.overview_of(self.backend._locals.get().instance)
 
     def metrics(self) -> Sequence[Metric]:
@@ -234,7 +234,7 @@ class InstanceMonitor(Monitor[InstanceBackend]):
         return () if self.backend._is_closed else report.metrics_of(self.backend.instance)
 
     def count(self) -> int:
-        """Return the number of keys. This first updates the copy, since an idle one may be arbitrarily stale."""
+        """Return the number of keys, after updating the local copy (which goes stale while idle)."""
         return count_keys(self.backend.fence(None))
 
     def state_hash(self) -> int:

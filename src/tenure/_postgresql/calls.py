@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 __all__ = ["MAX_REQUEST_BYTES", "MAX_VALUE_BYTES", "Call", "Calls", "late_error", "new_id", "too_large"]
 
-MAX_VALUE_BYTES = 32 << 20  # the same as in a Raft group
+MAX_VALUE_BYTES = 32 << 20  # the same limit as in a Raft store
 MAX_REQUEST_BYTES = MAX_VALUE_BYTES + (60 << 10)
 BATCH_CALLS, BATCH_BYTES = 500, 1 << 19
 FORSAKEN_S = 5.0  # how long an instance keeps trying to cancel an abandoned request
@@ -63,7 +63,7 @@ class Call:
         is_read: whether the request is read-only. A read appends a row only if it encounters an expired key.
         leases: a bit mask that selects the `read_mostly` key prefixes to request read leases for.
         outcome: the store's answer, or the error; None while the call is pending.
-        is_fenced: whether the log has been read to its end by a statement that was sent after the call began.
+        is_fenced: whether a statement sent after the call began has read the log to the end.
         is_in_doubt: whether the request's outcome may be in log rows that are no longer available.
         due_at: when the next statement should be sent for this call.
         forsaken_at: when the caller stopped waiting.
@@ -112,7 +112,7 @@ class Call:
 
     @property
     def is_forsaken(self) -> bool:
-        """Whether the caller has given up on the result, even if it is still waiting for the cancellation."""
+        """Whether the caller has abandoned the request. The cancellation may still be in progress."""
         return self.forsaken_at != math.inf
 
     def end(self, outcome: bytes | TenureError) -> None:

@@ -1,4 +1,4 @@
-"""`GroupTime`: estimates the store's shared time from PostgreSQL's clock, preferring to underestimate.
+"""`GroupTime`: estimates the store's shared time from PostgreSQL's clock, erring on the early side.
 
 All processes of a store measure TTLs in *group time*, which is the database's clock minus a *skew*. The skew is
 adjusted to cancel out jumps of that clock. Each log row records its group time and skew, and the database rejects the
@@ -91,7 +91,7 @@ class GroupTime:
         self.asked_ns = sent.lease_ns
 
     def _step_ms(self, clock_ms: int, sent: Instant, last: Row) -> int:
-        """Return how far the database's clock may have jumped ahead of this machine's clocks."""
+        """Estimate how far the database's clock has jumped forward relative to this machine's clocks."""
         if not self.is_known:
             return clock_ms - sent.wall_ns // 1_000_000 - last.ahead_ms
         passed_ms = (sent.wall_ns - self._arrived.wall_ns) // 1_000_000
@@ -132,7 +132,7 @@ class GroupTime:
     def note_append(self, took_s: float, *, was_in_time: bool) -> None:
         """Increase the slack after a row was rejected as late, or reset it after a row arrived in time.
 
-        Two slow statements in a row suggest queueing, for example in a connection pooler. One slow statement may just
+        Two consecutive slow statements suggest queueing, for example in a connection pooler. A single one may just
         mean that this process was paused.
         """
         self._doublings = 0 if was_in_time else min(self._doublings + 1, 5)

@@ -40,7 +40,7 @@ class Copy:
         shown: the driver of the state machine that readers use.
         driver: the driver of the machine that rows are applied to; the same as `shown`, except after rows were lost.
         ledger: the metadata of the applied rows; None until a snapshot is loaded.
-        left: after `drop`, the ledger of the state that readers still see.
+        left: the ledger that `drop` set aside, which describes the state that readers still see.
     """
 
     def __init__(self, machine: KeyValueMachine, prefixes: tuple[bytes, ...]) -> None:
@@ -97,11 +97,11 @@ class Copy:
         self.leases.withdraw(self.shown)
 
     def apply(self, body: bytes, decoded: Row | None = None) -> Row:
-        """Apply the next row, and return it decoded. Raises `Unknown` if this release cannot understand it."""
+        """Apply the next row and return it decoded. Raises `Unknown` if this version of tenure cannot read it."""
         ledger, row = self.ledger, decoded or Row.decode(body)
         assert ledger is not None
         try:
-            if row.epoch is not None and row.epoch.version != self.driver.version:  # they are equal on a retry
+            if row.epoch is not None and row.epoch.version != self.driver.version:  # do not jump again on a retry
                 self.driver.jump(row.epoch.version, is_seamless=bool(row.epoch.continues))
             if row.effects:
                 self.driver.apply(row.effects)
@@ -117,7 +117,7 @@ class Copy:
 
     @property
     def has_gone_back(self) -> bool:
-        """Whether the database has lost rows, and no new epoch has yet raised the version above what readers saw."""
+        """Whether the database lost rows, and the version has not yet been raised above what readers saw."""
         return (
             self.driver is not self.shown
             and self.ledger is not None
@@ -142,7 +142,7 @@ class Copy:
     def may_evaluate(self, post: Post, now_ms: int) -> bool:
         """Whether this process may execute `post`, a pending request of another process (rule 5).
 
-        The request must be definitely unanswered, unexpired, and from the current epoch.
+        The request must be from the current epoch, unexpired, and known to be unanswered.
         """
         assert self.ledger is not None
         is_open = post.id not in self._answered and post.after >= self._seen_after

@@ -117,7 +117,7 @@ def of_connecting(text: str, state: str = "") -> ServerError:
 
 
 def wrong_option(detail: str) -> ServerError:
-    """Return the error for a connection parameter that libpq or the server rejects with the message `detail`."""
+    """Return the error for an invalid connection parameter. `detail` is libpq's or the server's message."""
     return ServerError(
         f"a connection parameter is invalid ({detail}): correct the URL or the PG* environment variables",
         InvalidArgument,

@@ -36,7 +36,7 @@ OUTDATED = (
 
 
 class Installer:
-    """Checks each new connection once. Only the store's background task uses it. Failures raise `ServerError`.
+    """Validates each new connection, raising `ServerError` on failure. Used only by the store's background task.
 
     Attributes:
         is_writable: whether the database role may append to the log table, based on the last check or append.
@@ -130,7 +130,7 @@ class Installer:
                 raise
 
     async def _upgrade(self, found: Findings) -> None:
-        """Replace outdated SQL functions if the role is allowed to, or warn once. The old functions still work."""
+        """Update outdated SQL functions if the role is allowed to. Otherwise warn once; the old ones still work."""
         cause = ""
         if found.is_owner and found.is_writable:
             try:

@@ -53,7 +53,7 @@ logger = get_logger("tenure.postgresql")
 
 FIRST_RETRY_S, LAST_RETRY_S = 0.02, 1.0
 BACK_OFF_S = 0.2  # delay after the server rejects an append
-DUTY_BACK_OFF_S = 2.0  # delay after a rejected maintenance row; exceeds the retry delay, so that reads can run
+DUTY_BACK_OFF_S = 2.0  # delay after a rejected maintenance row; longer than `LAST_RETRY_S` to give reads a turn
 ABSENCE_S = 30.0  # after this long without a reply, we may have missed a switchover and a switch back (rule 28)
 NO_EPOCH = (
     "the server is rejecting writes, and its log lacks rows that this instance has already seen: "
@@ -80,7 +80,7 @@ class Instance:
     """Serves one process's calls to a store. Other threads may only use `check`, `diagnosis` and the attributes.
 
     Attributes:
-        last_error: the most recent error, or None if the copy has caught up since.
+        last_error: the most recent error. Reset to None when the copy catches up.
         confirmed_at: when the copy was last known to be up to date.
         index: the log index of the state that readers see.
         counts: event counters for the metrics.
@@ -227,7 +227,7 @@ class Instance:
         self._has_reached_end = False
         if error.state in MISSING:
             self.installer.doubt()
-        elif error.state == READ_ONLY:  # as after a switchover
+        elif error.state == READ_ONLY:  # for example, after a switchover
             self.tables.session.renew_soon()
             self.author.arrived_ms = 0
         self._retry_at = now_s() + min(
@@ -252,7 +252,7 @@ class Instance:
                 due_at = self.calls.front()[1]
         if is_due := offer is not None or due_at <= now_s():
             await self._exchange(offer)
-        if self.maintenance.is_busy and not self.installer.is_due:  # an unchecked connection may lead to a replica
+        if self.maintenance.is_busy and not self.installer.is_due:  # until checked, the server might be a replica
             await self.maintenance.step()
             return 0.0
         return 0.0 if is_due else due_at
@@ -283,7 +283,7 @@ class Instance:
     # --------------------------------------------------------------------------------------------------------- loading
 
     async def _prepare(self) -> None:
-        """Connect, and load a copy if there is none."""
+        """Connect to the database, and load the local copy of the store if necessary."""
         self._has_reached_end = False
         if not self.tables.session.usable_for_s():
             await self.tables.session.connect()
@@ -312,7 +312,7 @@ class Instance:
                 await self.servers.check(tables, await tables.server(), self.copy.left or self.copy.ledger)
 
     async def _vet_successor(self, tables: Tables) -> None:
-        """Like `_vet`, for a writable host that could replace a read-only one (rule 29)."""
+        """Raise `ServerError` unless a writable host can safely replace the current read-only one (rule 29)."""
         if (await self.installer.vet(tables)).is_renamed:
             raise ServerError("its schema was renamed, so it is a different store")
         await check_continuation(tables, self.servers.present, self.copy.ledger)
@@ -350,7 +350,7 @@ class Instance:
             self._lost_row = None
 
     def _report_lost_rows(self) -> None:
-        """Log and count any loss of rows. Call this after reloading the copy (rule 20)."""
+        """If the database lost rows, log and count the loss. Call this after reloading the copy (rule 20)."""
         if self._lost_row is not None:
             self.counts["losses"] += 1
             text = (
@@ -410,8 +410,8 @@ class Instance:
     def _note_refusal(self, failure: ServerError, first: list[Call]) -> None:
         """Back off from appending after the server rolled back a statement. Reads are not affected.
 
-        `first` lists the calls that were being sent for the first time. They are marked as unsent. During an outage
-        they stay queued; any other error fails them.
+        The calls in `first` had never been sent before, so they are marked as unsent. They stay queued if `failure` is
+        an outage, and fail otherwise.
         """
         self._append_at = now_s() + BACK_OFF_S * chance.uniform(0.25, 1)
         self._duty_at = now_s() + DUTY_BACK_OFF_S

@@ -12,7 +12,7 @@ __all__ = ["Ledger"]
 
 
 class Ledger:
-    """The store's metadata as of the last applied row. It is initialized from the summary saved with a snapshot.
+    """The store's metadata as of the last applied row. The initial values come from a snapshot's summary.
 
     Attributes:
         number: the last row's number.
@@ -38,7 +38,7 @@ class Ledger:
         self.add(summary, row_hash, 0)
 
     def add(self, row: Row, row_hash: bytes, size: int) -> None:
-        """Update the metadata with the next row, which takes `size` bytes."""
+        """Update the metadata from the next row. `size` is the row's size in bytes."""
         self.number, self.hash, self.last = self.number + 1, row_hash, row
         self.unsaved_bytes += size
         self.epoch = row.epoch or self.epoch

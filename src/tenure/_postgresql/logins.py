@@ -1,7 +1,7 @@
 """Finds out why a login to PostgreSQL failed, even if the server's messages are not in English.
 
-libpq includes the SQLSTATE in its message only on a verbose connection, and psycopg cannot enable that before login. So
-if a login fails with an unrecognized message, it is retried once through libpq directly.
+libpq's messages include the SQLSTATE only in verbose mode, which psycopg cannot enable before logging in. If a login
+fails with an unrecognized message, this module retries it once in verbose mode, using libpq directly.
 """
 
 from __future__ import annotations

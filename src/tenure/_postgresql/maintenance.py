@@ -32,8 +32,8 @@ __all__ = ["Maintenance"]
 
 logger = get_logger("tenure.postgresql")
 
-SNAPSHOT_BYTES = 2 << 20  # a snapshot is due once the log has grown by max(this, the store's size)
-SWEEP_POSTS, SWEEP_S = 1000, 30.0  # a process deletes expired posts after this many posts or seconds
+SNAPSHOT_BYTES = 2 << 20  # snapshot after the log grows by this much or by the store's size, whichever is larger
+SWEEP_POSTS, SWEEP_S = 1000, 30.0  # the interval between sweeps of expired posts, in new posts or in seconds
 MEASURE_S = 10.0
 ENDED_MS = 1000  # recently expired posts are left alone for this long, since an append may be deleting them
 
@@ -99,7 +99,7 @@ class Maintenance:
             self._tasks.append(self._measure())
 
     async def measured(self) -> None:
-        """Wait until `size` has a value, or no task is left that could set it."""
+        """Wait until `size` is known or the task queue is empty."""
         while self.size is None and self._tasks:  # noqa: ASYNC110 - only status reports poll here
             await asyncio.sleep(0.005)
 

@@ -48,7 +48,7 @@ class Refresher:
     """Runs the polling task on the background thread. Any thread may call `notice` and `stop`."""
 
     def __init__(self, cell: CopyCell, refresh: Callable[[int, float], Awaitable[object]]) -> None:
-        """`refresh(prefixes, timeout_s)` must update the copy, and request leases for the bit mask `prefixes`."""
+        """Each poll calls `refresh(prefix_mask, timeout_s)`, which must update the copy and request read leases."""
         self._cell, self._refresh = cell, refresh
         self._periods: dict[float, float] = {}  # poll period -> time until which it is needed
         self._prefixes: dict[int, float] = {}  # prefix index -> time until which its lease is wanted
@@ -93,7 +93,7 @@ class Refresher:
                 self._collect_demand()
                 if self._period_s == math.inf:
                     return
-                # Other calls and processes also refresh the copy, but they might not request these leases.
+                # Refreshes by other callers count as polls, but only if they obtained the leases that we need.
                 since_s = now_s() - asked_at
                 if self._has_leases():
                     has_failed &= self._cell.age_s > since_s

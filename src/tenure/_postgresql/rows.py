@@ -33,11 +33,11 @@ __all__ = [
 ]
 
 FORMAT = 1
-RELEASE = 3  # request format version; bump it for a request that an earlier release would reject or misread
+RELEASE = 3  # request format version; bump it when adding a request that older code would reject or misread
 OPTIONAL = 128
 REVOCATION = b"\4\4"  # the first bytes of a request that revokes a lock
 FORCED_REVOCATION = b"\4\5"
-# Prefix of a post that asks for the store's version to be advanced past a timestamp. The timestamp follows (ms, u64).
+# Marks a post that asks for the store's version to be advanced past a timestamp, which follows as a u64 in ms.
 RAISE = b"\xffraise"
 
 HEAD = struct.Struct("!Bqqq")
@@ -76,7 +76,7 @@ class Status:
 
 
 class Unknown(Exception):
-    """A row or snapshot is damaged, or uses a format that this release does not know. The message says which."""
+    """A row or snapshot is damaged or in an unsupported format. The message gives the details."""
 
 
 class Answer(NamedTuple):
@@ -120,7 +120,7 @@ class Epoch(NamedTuple):
         arrival: after a restart or seamless epoch, the version of the first epoch on this server. Otherwise 0.
         continues: for a seamless epoch, the version of the last ordinary epoch. Otherwise 0.
         version: the store's version when the epoch started. It also serves as the epoch's id.
-        grants_from_ms: no lock is granted before this time, since a failover may have lost held locks.
+        grants_from_ms: no lock is granted before this time, in case a failover lost the record of a held lock.
     """
 
     version: int = 0
@@ -131,7 +131,7 @@ class Epoch(NamedTuple):
 
     @property
     def unbroken_from(self) -> int:
-        """The version since which the server is known not to have lost any rows."""
+        """The version from which the log is known to be continuous, with no lost rows."""
         return self.continues or self.version
 
     def is_continued_by(self, later: Epoch) -> bool:
@@ -145,7 +145,7 @@ class Epoch(NamedTuple):
 
 
 class State(enum.IntEnum):
-    """The lease state of a key prefix. Readers use memory while it is LEASED, and writers wait until it is OPEN."""
+    """The lease state of a key prefix. LEASED allows reads from memory, and only OPEN allows writes."""
 
     OPEN = 0
     LEASED = 1
@@ -220,7 +220,7 @@ class Row:
 
     @classmethod
     def decode(cls, body: bytes) -> Row:
-        """Parse a stored row. Raises `Unknown` if the row is damaged or needs a later release."""
+        """Parse a stored row. Raises `Unknown` if the row is damaged or its format is too new."""
         if body[:1] != b"\1":
             raise Unknown(f"a row in format {int.from_bytes(body[:1])}")
         try:
@@ -298,7 +298,7 @@ class Post(NamedTuple):
 
     @classmethod
     def decode(cls, body: bytes) -> Post | None:
-        """Parse a stored post. Returns None if it is truncated, or needs a later release (rule 4)."""
+        """Parse a stored post. Returns None if it is truncated or its format is too new (rule 4)."""
         if len(body) <= POST.size or int.from_bytes(body[:2]) > RELEASE:
             return None
         return cls._make((*POST.unpack_from(body)[1:], body[POST.size :]))

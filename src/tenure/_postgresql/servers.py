@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 __all__ = ["REPLACED", "Servers", "next_epoch"]
 
-LEAP = 1 << 32  # a new epoch adds this to the version if the database's clock is too far behind to use
+LEAP = 1 << 32  # the version increment for a new epoch when the database's clock is too far behind to supply a version
 REPLACED = (
     "the server is a former primary: point the address at the current primary, "
     "or restart this process if you intend to switch back to this server"
@@ -28,7 +28,7 @@ REPLACED = (
 class Servers:
     """Tracks which server this process uses.
 
-    To decide which of two servers is newer, it compares the epochs in their logs. The order of contact is irrelevant.
+    Which of two servers is newer depends on the epochs in their logs, not on which was contacted last.
 
     Attributes:
         present: the most recently accepted server.
@@ -61,7 +61,7 @@ class Servers:
 
 
 async def last_epoch(tables: Tables) -> Epoch:
-    """Read the last epoch of a server's log, without loading its store."""
+    """Read the last epoch from a server's log, without loading the store's data."""
     snapshot = await tables.newest_snapshot()
     number, row_hash = snapshot.number, snapshot.hash
     epoch = Row.decode(snapshot.summary).epoch if snapshot.summary else None

@@ -44,7 +44,7 @@ BYTES_PER_S = 2 << 20  # a large statement gets more time
 SERVERS_SHARE = 0.8  # `statement_timeout`, as a fraction of the client's timeout
 MAX_FACTOR = 32
 MEMORY_S = 30.0
-# Our SQL returns errors with this prefix instead of raising them, so the server does not log the statement (rule 27).
+# Marks an error that our SQL returns as a value. Raising it would make the server log the statement (rule 27).
 FAILED = b"failed "
 
 
@@ -65,7 +65,7 @@ class GrowingTimeout:
         self._factor, self._until = min(2 * self.factor, MAX_FACTOR), now_s() + self._memory_s
 
     def keep(self) -> None:
-        """Keep the multiplier at 2 or more, because an attempt took over half of the base timeout."""
+        """Keep the multiplier at 2 or more. Called when an attempt takes over half of the base timeout."""
         self._factor, self._until = max(self.factor, 2), now_s() + self._memory_s
 
 
@@ -85,7 +85,7 @@ class Session:
         self.statements = self.connections = 0
         self._address, self._vet = address, vet
         self._connection: Connection | None = None
-        self._successor: Connection | None = None  # takes over once the running statement has ended
+        self._successor: Connection | None = None  # replaces `_connection` after the current statement
         self._connecting: asyncio.Task[ServerError | None] | None = None
         self._brief: asyncio.Task[ServerError | None] | None = None  # a concurrent attempt with a short timeout
         self._is_busy = False
@@ -165,7 +165,7 @@ class Session:
         return self._connecting
 
     async def _connect(self, *, is_brief: bool = False) -> ServerError | None:
-        """Open the next connection. A failure is returned, not raised, and leaves the current connection in use."""
+        """Open a new connection. On failure, return the error and keep using the current connection."""
         before = self.connections
         try:
             connection = await Connection.to(self._address, self._connect_timeout.factor, is_brief=is_brief)
@@ -211,7 +211,7 @@ class Session:
     async def row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:
         """Run a statement, and return the fields of its first row. NULL becomes empty bytes.
 
-        Statements that are slow by nature pass their own timeout multiplier as `growth`.
+        For an inherently slow statement, pass a separate timeout multiplier as `growth`.
         """
         if self._connection is None or not self._connection.is_open:
             raise ServerError("the server has closed the connection")

@@ -34,7 +34,7 @@ class Switchover:
         self._search = search
         self._task: asyncio.Task[None] | None = None
         self._pause_s = self._due_at = 0.0
-        self._is_slow = False  # whether the last search was slow; an unresponsive host must not keep delaying calls
+        self._is_slow = False  # if the last search was slow, calls do not wait for the next one
 
     async def follow(self, *, is_read_only: bool) -> None:
         """Look for a writable host if a search is due. Call this whenever the local copy has caught up with the log."""

@@ -35,7 +35,7 @@ RECENT_S = 1.0  # for this long after a successful statement, the schema is assu
 KEPT_MS = 60_000  # log rows are kept at least this long, so that a lagging instance need not reload the whole store
 CUT_ROWS = 5000  # maximum number of rows deleted per statement
 WRITING = b"SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
-# Our multi-table statements time out early, so that a deadlock never aborts an administrator's statement.
+# Our multi-table statements use a short lock timeout, so a deadlock aborts our statement and not an administrator's.
 YIELDING = b"SET LOCAL lock_timeout = 500;"
 MAINTENANCE = WRITING + YIELDING + b"SET LOCAL synchronous_commit = local;"  # waiting for a standby could hang
 EXCHANGE = (
@@ -52,7 +52,7 @@ INSPECTION = (
     b" current_setting('transaction_read_only') = 'on'"
     b" FROM to_regclass('@.log') AS log LEFT JOIN pg_proc ON pg_proc.oid = to_regproc('@.exchange_1')" % REVISION
 )
-# Locating a resource imports modules, which the background thread must not do: see `_process/fork_gate.py`.
+# Located up front, because the lookup imports modules, which is unsafe on the background thread (see `fork_gate`).
 SCHEMA = resources.files(__package__).joinpath("schema.sql")
 
 
@@ -166,7 +166,7 @@ class Reply(NamedTuple):
             yield data[start:offset]
 
     def posts(self) -> list[Post]:
-        """Return the other instances' posts, omitting those that need a later release."""
+        """Return the other instances' posts, skipping any whose format is too new."""
         return [post for encoded in self.posted.split(b",") if encoded and (post := Post.decode(a2b_base64(encoded)))]
 
 
@@ -205,7 +205,7 @@ class Tables:
     """Runs the statements of one store, for one task at a time. Failures raise `ServerError`."""
 
     def __init__(self, address: Address, vet: Callable[[Tables], Awaitable[None]] | None = None) -> None:
-        """`vet` is called with a `Tables` bound to a new connection, and raises `ServerError` to reject it."""
+        """`vet` checks a new connection, passed as a `Tables`, and raises `ServerError` to reject it."""
         self.session = Session(address, vet and (lambda run: vet(self._over(run))))
         self._run: Run = self.session.row
         self._address = address
@@ -215,7 +215,7 @@ class Tables:
         self._answered_at = 0.0
 
     async def move_to_writable(self, vet: Callable[[Tables], Awaitable[None]]) -> None:
-        """Reconnect to a writable host that `vet` accepts. May run concurrently with the task using these tables."""
+        """Reconnect to a writable host that `vet` accepts. Safe to call while another task runs statements."""
         await self.session.move_to_writable(lambda run: vet(self._over(run)))
 
     def _over(self, run: Run) -> Tables:
@@ -253,7 +253,7 @@ class Tables:
             text_of(offer.body), ~author, list_of(offer.answered), list_of(offer.topics), list_of(offer.heeded),
             posts, offer.rivals,
         )  # fmt: skip
-        # A direct call is faster, but only an existing, up-to-date function keeps errors out of the server's log.
+        # A direct call is faster, but if the function is missing or outdated, errors would reach the server's log.
         if not self._is_outdated and now_s() < self._answered_at + RECENT_S:
             call = b"SELECT @.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b',%d)" % arguments
         else:
@@ -265,7 +265,7 @@ class Tables:
     # ------------------------------------------------------------------------------------------------------ the server
 
     async def inspect(self) -> Findings:
-        """Look the store up in the system catalog. This needs no permission on the tables, and waits for no lock."""
+        """Look up the store in the system catalog. This needs no table privileges and never waits for a lock."""
         with lacking_features(MISSING):
             findings = Findings(*(field == b"t" for field in await self._row(INSPECTION)))
         self._is_outdated = findings.is_outdated
@@ -275,7 +275,7 @@ class Tables:
         """Return whether the store has a snapshot, and whether it has the marker row that detects restores.
 
         A schema-only copy of the database has neither. The snapshot is also missing during a restore, which fills the
-        `snapshots` table last. Dumps from earlier releases have no marker.
+        `snapshots` table last. Dumps from older versions of tenure have no marker.
         """
         text = b"SELECT EXISTS (SELECT FROM @.snapshots), EXISTS (SELECT FROM @.pieces WHERE id = -1)"
         has_snapshot, has_marker = await self._row(YIELDING + text)
@@ -302,7 +302,7 @@ class Tables:
         await self._row(b"DROP SCHEMA @ CASCADE", self._bulk)
 
     async def server(self) -> Server:
-        """Return the server's identity. System and timeline are 0 on hosted servers that do not reveal them."""
+        """Return the server's identity. `system` and `timeline` are 0 if a managed service hides them."""
         try:
             identity, system, timeline = await self._row(
                 b"SELECT @.identity(), system_identifier, left(pg_walfile_name(pg_current_wal_lsn()), 8)"

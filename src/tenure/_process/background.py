@@ -75,7 +75,7 @@ class RealTimeLoop(asyncio.SelectorEventLoop):
 
 
 def new_loop(turn: threading.Lock, awake: threading.Lock) -> asyncio.AbstractEventLoop:
-    """Create a loop that releases `turn` while it sleeps, and holds `awake` while it reacquires `turn`.
+    """Create an event loop that releases the `turn` lock while asleep, and holds `awake` while reacquiring it.
 
     The loop uses `poll` because an `epoll` instance would be shared with forked children, which could modify it.
     """
@@ -112,7 +112,7 @@ class BackgroundCall(Generic[T]):
 
     def _end(self, task: asyncio.Task[T]) -> None:
         if not task.cancelled():
-            task.exception()  # mark it as retrieved, since the caller may be gone
+            task.exception()  # mark any exception as retrieved, since the caller may be gone
         self.notifier.notify()
 
     def is_done(self) -> bool:
@@ -147,7 +147,7 @@ class Background:
         self._thread: int | None = None
         self._turn = new_lock()  # guards the tasks' state; released while the thread sleeps, so `stand_in` can take it
         self._turn.acquire()
-        self._awake = new_lock()  # locks are unfair, so without this a busy helper could starve the thread
+        self._awake = new_lock()  # gives the thread priority for `_turn`, so that a busy helper cannot starve it
         self._stand_in: int | None = None
         self._starting: set[object] = set()  # one token per thread that has been started but is not running yet
         self._needs: set[object] = set()
@@ -352,7 +352,7 @@ class Background:
             finally:
                 self._thread = None
                 self._driving.release()
-            # A caller that saw `_driving` still held did not start a thread, so check again for pending work.
+            # Check for work again: anyone who posted while we held `_driving` did not start a new thread.
             if not (self._needs or (self._notes and may_keep_threads())):
                 return
 

@@ -65,4 +65,4 @@ def leaves_runs_to_children() -> bool:
         return is_called_by(frames, WORKER) or (is_called_by(frames, COMMAND) and "worker" in sys.argv)
     is_prefork = any(kind.__module__ == PREFORK for kind in getattr(worker.pool_cls, "__mro__", ()))
     forks = is_prefork and getattr(worker, "pool_start_method", "fork") == "fork"
-    return forks and getattr(worker, "min_concurrency", 1) != 0  # `--autoscale=N,0` has no child while it is idle
+    return forks and getattr(worker, "min_concurrency", 1) != 0  # with `--autoscale=N,0`, an idle pool has no children

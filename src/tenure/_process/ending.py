@@ -57,10 +57,10 @@ MAX_POSTPONEMENTS = 20  # SIGTERM must take effect even if the main thread never
 
 start_new_thread = unpatched("_thread", "start_new_thread")  # needs none of `threading`'s locks
 sleep = unpatched("time", "sleep")
-thread_id = unpatched("_thread", "get_ident")  # importing it from `waiting` would load asyncio in the keeper
+thread_id = unpatched("_thread", "get_ident")  # not imported from `waiting`, to avoid loading asyncio
 
-# Other modules append their cleanup steps to these lists when they are imported. Each step must be idempotent, and safe
-# to run in a forked child that never used that module.
+# Other modules add cleanup steps to these lists at import time. Each step must be idempotent, and safe to run in a
+# forked child that never used the step's module.
 pausing_work: list[Callable[[], object]] = []
 finishing_work: list[Callable[[], object]] = []
 giving_back: list[Callable[[], object]] = []
@@ -227,7 +227,7 @@ def end_by_sigterm(number: int, frame: FrameType | None) -> None:
         signal.signal(number, lambda *_: None)  # ignore repeats: systemd and the parent may each send a SIGTERM
         if is_exiting:
             signal.signal(signal.SIGINT, signal.default_int_handler)  # asyncio's handler would only cancel a task
-        if is_exiting or is_from_server:  # otherwise the program may have kept running after its server stopped
+        if is_exiting or is_from_server:  # skip cleanup if the program may have outlived its uvicorn server
             finish()
             take(closing[::-1])
     finally:

@@ -1,8 +1,7 @@
 """Delays `os.fork` during critical sections in which tenure's threads may hold an interpreter or application lock.
 
-A child would inherit such a lock but not the thread that holds it, and would hang on importing the same module or
-printing to the same stream. Critical sections may overlap. A fork waits for the sections in progress, and new sections
-wait for the fork.
+A child would inherit such a lock without the thread that holds it, and could hang on a later import or print. Critical
+sections may overlap. A fork waits for the sections in progress, and new sections wait for the fork.
 
 Every wait has a timeout, since a section may hang or depend on the forking thread. The timeout also covers sections
 that never unregister because a signal handler raised or a fork bypassed Python's hooks. Thread-safe.
@@ -23,8 +22,8 @@ if TYPE_CHECKING:
 
 __all__ = ["delaying_forks", "get_logger"]
 
-# The longest that a section can delay a fork. It is short because Python drops exceptions from signal handlers that run
-# in a fork hook, and because a section may need a lock that another hook has taken.
+# The maximum time for which a critical section can delay a fork. Kept short because Python drops exceptions from signal
+# handlers during a fork hook, and because a section may need a lock that another hook has taken.
 SECTION_S = 0.1
 POLL_S = 0.0005
 

@@ -1,4 +1,4 @@
-"""Per-process state, which a forked child must create again instead of using its parent's copy.
+"""Per-process state, which a forked child must recreate rather than inherit.
 
 A fork can happen at any time, and copies everything: connections, request counters, locks held by other threads, and
 thread pools without their threads. uWSGI and C extensions fork without running Python's fork hooks, so forks are
@@ -73,7 +73,7 @@ def new_mark() -> Mark:
             page = mmap.mmap(-1, mmap.PAGESIZE, flags=mmap.MAP_PRIVATE)
             page.madvise(MADV_WIPEONFORK)
             try:
-                page.madvise(-1)  # an emulator that accepts invalid advice also ignores MADV_WIPEONFORK
+                page.madvise(-1)  # must fail; an emulator that accepts this invalid flag also ignores MADV_WIPEONFORK
             except OSError:
                 page[0] = 1
                 return memoryview(page)
@@ -196,7 +196,7 @@ def is_uwsgi_master() -> bool:
     uwsgi = sys.modules.get("uwsgi")
     if uwsgi is None or not hasattr(uwsgi, "masterpid"):
         return False
-    return uwsgi.worker_id() == 0 and uwsgi.masterpid() in (0, os.getpid())  # mules and spoolers have the id 0, too
+    return uwsgi.worker_id() == 0 and uwsgi.masterpid() in (0, os.getpid())  # uWSGI's mules and spoolers also have id 0
 
 
 def stays_uwsgi_master() -> bool:

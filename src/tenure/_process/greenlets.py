@@ -39,7 +39,7 @@ def starter() -> Callable[[str, Callable[[], None]], None]:
 
 
 def note_hub() -> None:
-    """Remember the caller's hub for `start_like_the_host`."""
+    """Record the caller's gevent hub, so that other OS threads can spawn greenlets on it."""
     if gevent_monkey() is not None:
         hubs[None] = sys.modules["gevent"].get_hub()
 

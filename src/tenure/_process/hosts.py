@@ -56,8 +56,8 @@ def may_keep_threads() -> bool:
 def block_uwsgi_signals() -> set[int]:
     """In a uWSGI worker, block the termination signals in this thread. Returns the newly blocked signals.
 
-    uWSGI's handlers shut Python down in whichever thread receives the signal. After the process stalls, any thread may
-    receive it. A shutdown outside the main thread skips the exit hooks that release locks.
+    uWSGI's handlers shut Python down in whichever thread receives the signal, which can be any thread if the process
+    has stalled. A shutdown outside the main thread would skip the exit hooks that release locks.
     """
     if "uwsgi" not in sys.modules or not may_keep_threads():
         return set()

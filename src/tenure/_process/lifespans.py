@@ -26,9 +26,9 @@ if TYPE_CHECKING:
 __all__ = ["lifespans"]
 
 STARTING_S = 60.0  # stop waiting for startup after this long, since a lifespan may itself wait for a job
-EXITING_S = 2.0  # a program that outlives its server by this long without starting to exit is assumed to keep running
+EXITING_S = 2.0  # if the program is not exiting this long after its server stops, assume that it will keep running
 SEARCH_S = 0.25  # how often to search for servers, once one has been found or is expected
-# Scanning tens of thousands of tasks is slow, so pause after each scan for its CPU time multiplied by this factor.
+# Scanning tens of thousands of tasks is slow, so the pause after a scan is this many times the scan's CPU time.
 REST_FACTOR = 50
 SERVER = "uvicorn.server"
 LIFESPAN = "uvicorn.lifespan"  # imported only when a server starts
@@ -54,7 +54,7 @@ def owners_of(frames: list[FrameType], *modules: str) -> Iterator[Any]:
 
 
 def awaiting_frames(frames: list[FrameType], besides: asyncio.AbstractEventLoop | None = None) -> list[FrameType]:
-    """Find the event loops that are running in `frames`, except `besides`, and return their coroutines' frames."""
+    """Return the coroutine frames of the event loops running in `frames`, skipping the loop passed as `besides`."""
     suspended = []
     loops = {getattr(owner, "_loop", owner) for owner in owners_of(frames, *LOOP_RUNNERS)}
     for loop in loops - {None, besides}:
@@ -80,7 +80,7 @@ class Lifespans:
         return now_s() < (self._starting_until or -math.inf)
 
     def is_in_startup(self) -> bool:
-        """Whether a lifespan's startup is running. Importing the application does not count."""
+        """Whether an ASGI lifespan handler is running its startup code. Importing the application does not count."""
         if LIFESPAN not in sys.modules or ((known := self._servers) and all(server.started for server in known)):
             return False
         frames = running_frames()
@@ -109,7 +109,7 @@ class Lifespans:
             servers.update(owners_of(frames, SERVER))
             if LIFESPAN in sys.modules and (not servers or self._servers - servers):
                 servers.update(self._search_tasks(frames))
-            servers.discard(None)  # from a frame that has just returned
+            servers.discard(None)  # a frame that has just returned has no `self`
         is_expected = not servers and (is_called_by(frames, *KNOWN.preparing) or is_spawning(frames))
         if is_expected or not all(server.started for server in servers):
             self._starting_until = self._starting_until or now_s() + STARTING_S

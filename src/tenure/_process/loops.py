@@ -1,8 +1,8 @@
 """Prevents a forked child from closing the event loops that its parent uses with a store.
 
-asyncio closes a loop when it is garbage collected, and that removes the loop's wake-up socket from its epoll instance.
-A child shares the epoll instance with its parent, so other threads could no longer wake the parent's loop. The child
-therefore keeps these loops alive, while the parent only holds weak references.
+asyncio closes a loop when it is garbage collected, which removes the loop's wake-up socket from its epoll instance. A
+child shares that instance with its parent, so if the child closed a loop, threads in the parent could no longer wake
+it. To prevent this, the child keeps these loops alive. The parent holds only weak references.
 
 Forks that skip Python's fork hooks are not covered. Thread-safe.
 """

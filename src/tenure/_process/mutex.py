@@ -48,5 +48,5 @@ class GreenletMutex:
 
 
 def new_mutex() -> threading.RLock:
-    """Return a lock for `with` and `under_lock`. Its `acquire` takes no arguments."""
+    """Return a reentrant lock that is safe under gevent. Its `acquire` must be called without arguments."""
     return threading.RLock() if gevent_monkey() is None else cast("threading.RLock", GreenletMutex())

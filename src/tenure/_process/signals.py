@@ -1,4 +1,4 @@
-"""Helpers for signal handlers that raise: recognise their exceptions, and avoid leaving locks held."""
+"""Helpers that recognise exceptions raised by signal handlers, and keep such exceptions from leaving locks held."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ def stack_of(top: FrameType | None) -> list[FrameType]:
 
 
 def module_of(frame: FrameType) -> str:
-    """Return the name of the module whose code a frame runs."""
+    """Return the name of the module that `frame` belongs to."""
     return str(frame.f_globals.get("__name__"))
 
 

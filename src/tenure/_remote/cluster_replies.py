@@ -110,7 +110,7 @@ def text_of(address: Address) -> bytes:
 
 
 def node_id(address: Address, group: int) -> bytes:
-    """Return a node's 40-digit id, which is the same on every member."""
+    """Return a node's id as 40 hex digits. Every member computes the same id for a given node."""
     return hashlib.blake2b(b"%d %b" % (group, text_of(address)), digest_size=20).hexdigest().encode()
 
 

@@ -106,7 +106,7 @@ class Connection:
         return left_s
 
     def ask(self, arguments: Sequence[bytes], timeout_s: float | None, quiet_s: float = QUIET_S) -> Any:
-        """Send a command and return its reply. After an OSError, the outcome is unknown and the connection unusable."""
+        """Send a command and return its reply. An OSError means an unknown outcome and a broken connection."""
         if not self._process.here[0]:  # a signal handler forked during the call
             raise ConnectionError("the connection belongs to the parent process")
         request = encode_command(arguments)

@@ -54,7 +54,7 @@ class GroupView:
     """
 
     def __init__(self, group: int, ids: Iterable[int], own_id: int, election_s: float) -> None:
-        """`own_id` is the local member, possibly of another group. `election_s` is the time allowed for an election."""
+        """`own_id` is the local member, which may be in another group. An election may take `election_s` seconds."""
         self.sightings = dict.fromkeys(ids, UNSEEN)
         self.choice = Choice()
         self._group, self._own_id, self._election_s = group, own_id, election_s
@@ -114,7 +114,7 @@ class GroupView:
         return identities[max(identities, key=rank)] if identities else None
 
     def _named(self, seen: dict[int, Seen]) -> tuple[int, ...]:
-        """Return the master, then the replicas. Ties keep the current master, since a change forces reconnects."""
+        """Return the ids to advertise, master first. The current master wins ties, to spare clients a reconnect."""
         if not seen:
             return ()
         master = max(seen, key=lambda id: (seen[id], id not in self._astray, id in self.choice.named[:1]))

@@ -52,7 +52,7 @@ class Mode:
 
     Attributes:
         capacity: the maximum number of commands in flight on one link, or None for no limit.
-        gathers: whether every command waits for the next loop iteration, so that several are sent together.
+        gathers: whether commands are always held until the next loop iteration and sent as a batch.
         blocks: whether a command may block the connection indefinitely, without heartbeats.
         is_tagged: whether the commands are tagged.
     """
@@ -100,7 +100,7 @@ class Link:
         self._due = math.inf
 
     def load(self) -> int:
-        """Return an upper bound on the number of commands that are queued or await their reply."""
+        """Return an upper bound on the number of commands that are queued or awaiting a reply."""
         return len(self._unsent) + max(len(self._asked), len(self._tagged))
 
     def is_usable(self) -> bool:
@@ -168,7 +168,7 @@ class Link:
     # ----------------------------------------------------------------------------------------------------------- steps
 
     def _step(self, step: Callable[..., None], *arguments: object) -> None:
-        """Run a callback of the link, and close the link on an I/O error. Does nothing in a forked child."""
+        """Call `step(*arguments)`, and close the link on an I/O error. Does nothing in a forked child."""
         if not self._here[0]:  # this is a forked child running its parent's loop
             return
         if self.is_closed or self._is_in_step:
@@ -333,7 +333,7 @@ class Link:
         self._flush_soon()
 
     def _close_if_left(self, future: asyncio.Future[Any]) -> None:
-        """Close the link if the caller abandoned its blocking command. There is no other way to cancel one."""
+        """Close the link if its blocking command was abandoned, since only disconnecting cancels that command."""
         if self._asked and self._asked[0][0] is future:
             self.close()
 
@@ -346,7 +346,7 @@ class Link:
     def _wake_at(self, due: float, now: float) -> None:
         """Schedule `_tick` for the time `due`.
 
-        Earlier timers are not cancelled: that needs a reference to them, which would make the link outlive its loop.
+        Earlier timers are not cancelled, because storing their handles would make the link outlive its loop.
         """
         self.loop.call_later(max(due - now, 0.0), self._tick, due)
         self._due = due

@@ -40,7 +40,7 @@ class Connections:
         while self.idle:
             try:
                 connection = self.idle.pop()
-            except IndexError:  # another thread was faster
+            except IndexError:  # another thread took the last connection
                 break
             if connection.member is member and connection.generation == member.generation and connection.is_usable():
                 return connection
@@ -73,7 +73,7 @@ class Links:
 
     def open(self, member: Member, mode: Mode, targets: list[Target]) -> Link:
         """Return a link with spare capacity on the running loop, creating one if necessary."""
-        if isinstance(slot := self.find(member, mode), Link):  # another task was faster
+        if isinstance(slot := self.find(member, mode), Link):  # another task already opened a link
             return slot
         if slot[3] == 0:
             for other in self._all():

@@ -107,7 +107,7 @@ class Replies:
 
 
 def scalar(kind: int, line: bytes) -> Any:
-    """Return the value of a one-line reply of type `kind`. The header of an array, map or push gives an empty list."""
+    """Parse a one-line reply of type `kind`. Returns an empty list for an array, map or push header."""
     if kind == INTEGER:
         return int(line)
     if kind == NULL:

@@ -59,7 +59,7 @@ class Sighting(NamedTuple):
 
 
 class Contact(NamedTuple):
-    """The settings with which a member connects to the others as a client.
+    """The client settings that a member uses to connect to other members.
 
     Attributes:
         store: the store name that the other members are expected to report.
@@ -93,7 +93,7 @@ class Observer:
             except ReplyError as error:
                 reason = wrong_group(str(error))
                 self._is_foreign |= reason is not None
-                # A member that temporarily cannot check the password has not rejected it.
+                # A temporary error does not mean that the password is wrong.
                 seen = Seen.SILENT if str(error).startswith(ELSEWHERE) else Seen.REFUSING
                 self._fail(seen, reason or f"it replied {error}")
             except (ssl.SSLError, CredentialsError) as error:
@@ -135,7 +135,7 @@ class Observer:
             fields = fields_of(role[3 if seen is Seen.LEADING else 5 :])  # after Redis's standard fields
             self._identity = identity_in(fields)
             self._report(Sighting(seen, "", users, self._identity, replaced_in(fields)))
-            with contextlib.suppress(TimeoutError):  # returns immediately if the member's process exits
+            with contextlib.suppress(TimeoutError):  # wait for the next poll, or until the member disconnects
                 async with asyncio.timeout(INTERVAL_S):
                     await self._reader.read(1)
                 raise ConnectionError("it has closed the connection")

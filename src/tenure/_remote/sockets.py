@@ -19,7 +19,7 @@ from tenure._process.signals import is_from_signal_handler
 
 __all__ = ["Target", "resolve", "resolve_async", "set_options"]
 
-Target: TypeAlias = "tuple[int, Any]"  # a family, and an address for `connect`
+Target: TypeAlias = "tuple[int, Any]"  # (address family, socket address)
 
 KEPT_S = 2.0  # how long to cache a lookup, so that a caller that timed out can use the result when it retries
 # Keepalives stop firewalls from dropping idle connections, and detect a dead machine within 30 s.

@@ -32,7 +32,7 @@ class Socket(_socket.socket):
     here: Mark = NOWHERE
 
     def end(self) -> None:
-        """Shut down the connection, even if forked children hold copies. A no-op in such a child. Thread-safe."""
+        """Shut down the connection, even if forked children share it. Does nothing in a child. Thread-safe."""
         if self.here[0]:
             try:  # avoid `suppress` and `socket.SHUT_RDWR`: module globals may be gone at interpreter exit
                 self.shutdown(2)  # both directions

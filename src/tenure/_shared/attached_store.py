@@ -1,8 +1,8 @@
 """The base class for shared stores, which caches their `aio` and `json` objects.
 
-Creating either object costs more than a read, but caching it creates a reference cycle. An unshared store must close
-as soon as its last reference is dropped, so it cannot cache them. A shared store stays attached even without
-references, so the cycle is harmless.
+Creating either object costs more than a read, but caching them creates a reference cycle. That would prevent an
+unshared store from closing as soon as its last reference is dropped. A shared store stays attached even without
+references, so the cycle does no harm here.
 """
 
 from __future__ import annotations

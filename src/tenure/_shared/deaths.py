@@ -30,7 +30,7 @@ SYS_PIDFD_OPEN = 434
 
 
 def pidfd_of(pid: int) -> Descriptor | None:
-    """Open a pidfd. Returns None if the process is gone, or if the kernel or a sandbox does not allow it."""
+    """Open a pidfd. Returns None if the process is gone, or if the kernel or a sandbox disallows pidfds."""
     try:
         return private(lambda: Descriptor(open_pidfd(pid)))
     except (OSError, ImportError):
@@ -57,7 +57,7 @@ def pidfd_of_parent() -> Descriptor | None:
 
 
 def has_ended(pidfd: Descriptor, wait_s: float | None = 0) -> bool:
-    """Return whether a process exits completely within `wait_s` seconds. None means no limit."""
+    """Wait up to `wait_s` seconds (forever if None), and return whether the process has fully exited."""
     events = select.poll()
     events.register(pidfd.fileno(), select.POLLIN)
     return any(event & select.POLLIN for _, event in events.poll(None if wait_s is None else wait_s * 1000))
@@ -88,7 +88,7 @@ class DeathWatch:
     def follow(self, release: Callable[[bytes], None], is_closing: Callable[[], bool]) -> None:
         """After a disconnect, submit the release requests once the process dies, unless the holder closes first.
 
-        The first `EXIT_S` of the wait block the caller, so that a keeper cannot exit yet. A thread then takes over.
+        Blocks for up to `EXIT_S` so that a dedicated holder does not exit too early, then keeps waiting in a thread.
         """
         if (pidfd := self._pidfd) is None or not self._requests or is_closing():
             return

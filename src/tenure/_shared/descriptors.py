@@ -1,8 +1,8 @@
 """Descriptors that a forked child closes as soon as it notices the fork.
 
-Processes detect each other's exit when sockets close and locks are released, which would not happen while a child held
-an inherited copy. Each descriptor is therefore opened and registered under a lock that also blocks `os.fork`. See A3 in
-docs/internals/design/0012-attached-processes.md.
+Processes detect each other's exit when sockets close and file locks are released. A child that kept an inherited
+descriptor would hide its parent's exit. To ensure that none is missed, each descriptor is opened and registered under a
+lock that also blocks `os.fork`. See A3 in docs/internals/design/0012-attached-processes.md.
 """
 
 from __future__ import annotations

@@ -28,7 +28,7 @@ from tenure.errors import StorageError
 __all__ = ["NO_GENERATION", "SharedDirectory", "have_all_returned", "new_generation"]
 
 SOCKET = "member.sock"
-NO_GENERATION = 1  # used before the first handshake, and when the holder runs the older release `3757888`
+NO_GENERATION = 1  # used before the first handshake, and when the holder runs the old version `3757888`
 FILE_LOCK = struct.Struct("hhqqi4x")  # `struct flock`: type, whence, start, length, pid
 
 
@@ -65,7 +65,7 @@ class SharedDirectory:
         return StorageError(message, path=str(self.path), errno=error.errno)
 
     def take_holder_lock(self) -> Descriptor | None:
-        """Acquire the holder lock, or return None if it is busy. To release it, close all copies of the descriptor."""
+        """Return a descriptor that holds the holder lock until all its copies close. Returns None if already locked."""
         holder_lock = open_directory(self.path, self.identity)
         try:
             fcntl.flock(holder_lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -17,7 +17,7 @@ __all__ = ["IS_ENDING", "await_ending_keeper"]
 
 IS_ENDING = "is_ending"  # a query that only a keeper answers
 POLL_S = 0.01
-ANSWER_S = 5.0  # the reply timeout, in case the keeper is suspended
+ANSWER_S = 5.0  # reply timeout, needed because a suspended keeper never answers
 LIMIT_S = 60.0
 
 

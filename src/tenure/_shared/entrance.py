@@ -27,7 +27,7 @@ class Entrance:
     def __init__(
         self, directory: SharedDirectory, channel_listener: socket.socket, exporter: Exporter | None, handshake: bytes
     ) -> None:
-        """Start listening. `channel_listener`, `exporter` and `handshake` are passed to the `Greeter`."""
+        """Start listening. The compiled `Greeter` uses the last three arguments to answer handshakes."""
         self._directory = directory
         self._greeting = (channel_listener.fileno(), exporter, handshake)
         with contextlib.ExitStack() as stack:

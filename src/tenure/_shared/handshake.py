@@ -87,7 +87,7 @@ def pid_of(connection: socket.socket) -> int:
 
 
 def is_keeper(pid: int) -> bool:
-    """Whether a process is known to be a keeper."""
+    """Whether `pid` is a keeper (dedicated holder process). False if its command line is unreadable."""
     try:
         return b"\0-m\0tenure.keeper\0" in Path(f"/proc/{pid}/cmdline").read_bytes()
     except OSError:

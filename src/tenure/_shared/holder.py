@@ -149,7 +149,7 @@ class Holder:
 
     def _serve(self, connection: socket.socket) -> None:
         try:
-            with contextlib.suppress(OSError):  # the other process has gone
+            with contextlib.suppress(OSError):  # the other process disconnected
                 try:
                     (name, arguments, named), _ = receive(connection)
                     if must_refuse(connection.fileno(), vital=name not in WAITING_QUERIES):
@@ -178,7 +178,7 @@ class Holder:
         )
 
     def _attend(self, connection: socket.socket, guest: Guest) -> None:
-        """Serve a process until it detaches. Track its store arguments, and the locks to release if it dies."""
+        """Serve a process until it detaches, tracking its store arguments and which locks to release on its death."""
         with self._changed:
             self._send_handshake(connection, guest)
             self._guests[connection] = guest
@@ -262,12 +262,12 @@ class Holder:
             requests = [request for guest in self._guests.values() for request in guest.requests or ()]
             self.tenant.note_arguments([given for _, given in sorted(requests, key=lambda request: -request[0])])
             if not self.closing and (reason := self._reason_to_leave()):
-                with contextlib.suppress(RuntimeError):  # the next check tries again
+                with contextlib.suppress(RuntimeError):  # out of threads; retry at the next check
                     self.hand_over(reason)
 
     def _reopen_if_due(self) -> None:
         if (cause := self.tenant.failure()) is not None:
-            with contextlib.suppress(RuntimeError):  # the next check tries again
+            with contextlib.suppress(RuntimeError):  # out of threads; retry at the next check
                 self.hand_over(f"it has failed ({cause})")
 
     def _reason_to_leave(self) -> str | None:

@@ -97,7 +97,7 @@ class Keeper(Holder):
         self._idle_until = math.inf
         if connection is self._starter:
             self._awaits_starter = False
-            # Accept the build of the process that started us. A hand-over to it would only start an identical keeper.
+            # Accept our starter's build of tenure, since handing over would only produce an identical keeper.
             if guest.build is not None:
                 self._builds.add(guest.build)
 
@@ -138,7 +138,7 @@ class Keeper(Holder):
 
     def _candidates(self) -> list[Guest]:
         candidates = super()._candidates()
-        # After SIGTERM, prefer processes outside our service (cgroup), whose shutdown a new keeper would delay again.
+        # After SIGTERM, prefer processes outside our service (cgroup). A new keeper inside it would delay its shutdown.
         if self._terminated_at is not None:
             candidates = [guest for guest in candidates if self._is_of_another_service(guest)] or candidates
         return [guest for guest in candidates if has_files(guest.build)] or candidates
@@ -211,7 +211,7 @@ class Keeper(Holder):
 
 
 def has_files(build: Build | None) -> bool:
-    """Whether a build is known to be still installed."""
+    """Whether this build of tenure is still installed. False if `build` is None."""
     return build is not None and os.access(build[1], os.F_OK)
 
 

@@ -76,7 +76,7 @@ def reap(process: subprocess.Popen[bytes], path: Path) -> None:
 def spawn(python: str, path: Path, private_end: socket.socket) -> subprocess.Popen[bytes]:
     """Start the keeper process with `private_end` as its standard input, and close that socket.
 
-    No other thread may fork during this call. The child would inherit a pipe on which `Popen` waits for EOF.
+    No other thread may fork during this call, or its child would keep `Popen`'s internal pipe open and block `Popen`.
     """
     with private_end:  # use a copy: gevent's `Popen` forks, which would close the original in the child
         theirs = private_end.dup()

@@ -86,7 +86,7 @@ class Link:
         *,
         keeper_first: bool,
     ) -> None:
-        """Start attaching. `arguments` are used to open the member only if there is no earlier `handshake`."""
+        """Start attaching. The member's arguments come from an earlier `handshake`, if any, else from `arguments`."""
         self.directory = directory
         self.here = this_process().here
         self.session = Session()
@@ -146,7 +146,7 @@ class Link:
         self._report()
 
     def release_on_death(self, request: bytes, *, is_wanted: bool) -> None:
-        """Register a lock release with the current and all future holders, or withdraw it."""
+        """Register or withdraw a lock release that the current or any later holder submits if this process dies."""
         (self._releases.add if is_wanted else self._releases.discard)(request)
         if (attachment := self.attachment) is not None and attachment.releases is not None:
             attachment.releases.send([request], is_wanted=is_wanted)
@@ -170,7 +170,7 @@ class Link:
         return distinct
 
     def _report(self) -> None:
-        """Send changed arguments to the holder. Skip the older release `3757888`, which disconnects on any message."""
+        """Send changed arguments to the holder, unless it runs the old version `3757888`, which would disconnect."""
         with self._reporting:
             attachment, requests = self.attachment, self._distinct_requests()
             if attachment is not None and "generation" in attachment.handshake and requests != self._reported:
@@ -264,7 +264,7 @@ class Link:
             return Plan.from_plain(planned)
         if not self.handshake:
             return Plan(self._arguments)
-        # A keeper of the older release `3757888` leaves the plan among its arguments, so strip the plan.
+        # A keeper running the old version `3757888` includes the plan in its arguments, so strip it out.
         running = Plan.from_plain(self.handshake["arguments"]).arguments
         # Fall back on this process's arguments, since the old ones may refer to files from a deleted deployment.
         own = merged(running, list(self._requests))
@@ -309,7 +309,7 @@ class Link:
             attachment = Attachment(
                 connection, *shake_hands(connection, self.directory, vars(guest), limit_s), asked_ns
             )
-            # A keeper of the older release `3757888` never hands over. It exits only once all processes have detached.
+            # A keeper running the old version `3757888` never hands over, and exits only after all processes detach.
             if pid and "generation" not in attachment.handshake and is_keeper(pid):
                 attachment.release_keeper()
                 self._connection = attachment.connection
@@ -338,7 +338,7 @@ class Link:
             except Timeout:
                 logger.exception("the member of %s did not stop in time", self.directory.path)
             self._holder = None
-            if not self.closed:  # reference cycles would keep the old engine's memory while the keeper loads
+            if not self.closed:  # free the old engine, which has reference cycles, before the keeper loads the data
                 gc.collect()
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:

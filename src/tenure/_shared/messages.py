@@ -36,7 +36,7 @@ __all__ = [
     "unframed",
 ]
 
-PROTOCOL = 1  # the version of these messages and of channels; bump it only for incompatible changes
+PROTOCOL = 1  # version of the message and channel formats; bump it only for incompatible changes
 SIZE_BYTES = 4
 ERROR = -1  # channel reply code: the payload is an exception, encoded by `framed`
 MAX_DESCRIPTORS = 8

@@ -2,7 +2,7 @@
 
 Each attached process reports its build and its open stores' arguments to the holder. From these, the holder decides
 whether to hand the member over, and what to tell the processes at shutdown. Everything is sent as plain data, since the
-processes may run different releases.
+processes may run different versions of tenure.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ Request: TypeAlias = "tuple[int, dict[str, Any]]"  # when a store was opened, in
 Build: TypeAlias = "tuple[str, str, int]"  # (tenure version, path of this file, user id)
 
 THIS_FILE = os.path.realpath(__file__)  # resolved at import, since a deployment may repoint a symlink later
-PLAN = "plan"  # sent as an extra argument, which keepers of earlier releases ignore
+PLAN = "plan"  # the extra argument that carries the `Plan`; older versions ignore it
 
 
 def this_build() -> Build:
-    """Identify this process's tenure installation. A keeper started from here would run the same one."""
+    """Identify the tenure installation used by this process and by any keeper that it starts."""
     return __version__, THIS_FILE, os.geteuid()
 
 
@@ -42,7 +42,7 @@ def this_service() -> str:
 
 @dataclasses.dataclass
 class Guest:
-    """The holder's record of an attached process. The older release `3757888` sends only `takes_records`.
+    """The holder's record of an attached process. The old version `3757888` reports only `takes_records`.
 
     Attributes:
         takes_records: whether the process has a thread that receives the keeper's logs and detects the holder's exit.
@@ -92,13 +92,13 @@ def merged(running: Mapping[str, Any], requests: Iterable[Request]) -> dict[str,
     """Merge the requests into the running arguments. The newest value of each argument wins."""
     arguments = dict(running)
     for _, given in sorted(requests, key=lambda request: request[0]):
-        if not IDENTITY & differences(given, running).keys():  # otherwise that store's `open` is about to raise
+        if not IDENTITY & differences(given, running).keys():  # skip identity mismatches, for which `open` will raise
             arguments |= given
     return arguments
 
 
 def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
-    """Return a plan to change the member's arguments. None if nothing would change, or a process needs the old ones."""
+    """Plan a change of the member's arguments. Returns None if they are unchanged or a process needs the old ones."""
     if any(guest.requests is None for guest in guests):
         return None
     requests = [request for guest in guests for request in guest.requests or ()]

@@ -75,7 +75,7 @@ class Tenant(Protocol):
         """Handle a call from an attached process. Returns `NotImplemented` for an unknown call."""
 
     def note_arguments(self, arguments: Sequence[Mapping[str, Any]]) -> None:
-        """Receive the arguments of all open stores, newest first."""
+        """Called with the arguments of all open stores, newest first."""
 
     def end_session(self, last_word: bytes) -> None:
         """Close a detached process's deduplication session by submitting its final request, `last_word`."""
@@ -84,7 +84,7 @@ class Tenant(Protocol):
         """Return the cause if the tenant has failed and should be reopened now, otherwise None."""
 
     def has_failed_permanently(self) -> bool:
-        """Whether the tenant has failed permanently, so that `failure` will never ask to reopen it."""
+        """Whether the tenant has failed in a way that rules out reopening it automatically."""
 
     def expect_end(self) -> None:
         """Prepare for shutdown. Keep serving, but give up anything (like leadership) that could stall other hosts."""
@@ -97,7 +97,7 @@ class Tenant(Protocol):
 
 
 def exporter_of(machine: KeyValueMachine) -> tuple[Exporter | None, str]:
-    """Return (exporter, reason to report if the store's memory is not shared). The exporter is None on failure."""
+    """Return an `Exporter` (None on failure), and the reason to report if the store's memory is not shared."""
     try:
         return Exporter(machine), "the member is not running"
     except OSError as error:

@@ -42,7 +42,7 @@ class Dismissals:
             self._waiting[call] = lock
 
     def end(self, call: Call) -> bool:
-        """Record a request's outcome. Returns whether this class cancelled the request."""
+        """Record a request's outcome. Returns True if the request was dismissed from the lock's queue."""
         if (lock := call.lock) is None:
             return False
         holder, taken = lock.head[2:], self._waiting.pop(call, None)

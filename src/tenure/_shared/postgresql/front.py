@@ -1,4 +1,4 @@
-"""`Front`: passes the requests of attached processes to an instance.
+"""`Front`: forwards requests from attached processes to the PostgreSQL `Instance`.
 
 Like the instance, it runs on the background thread. `_host/attached/local_front.pyx` describes the frames.
 """

@@ -69,7 +69,7 @@ class CopyArguments(NamedTuple):
         return cls(terms, given["timeout_s"])
 
     def digest(self) -> str:
-        """Hash the arguments that processes must agree on to share a copy. Omits passwords, as `ps` shows the hash."""
+        """Hash the arguments that must match to share a copy. Passwords are omitted, since `ps` shows the hash."""
         given = self.plain()
         variables = sorted(
             (name, absolute(value) if name in FILE_VARIABLES else value)
@@ -77,7 +77,7 @@ class CopyArguments(NamedTuple):
             if name.startswith("PG") and name != "PGPASSWORD"
         )
         text = ascii((sorted(given["postgresql"].items()), variables, given["name"], given["read_mostly"]))
-        # The older release `01a181e4` ignores these two arguments. Hash them to avoid a holder running that release.
+        # The old version `01a181e4` ignores these two arguments. Hashing them keeps us from attaching to that version.
         text += "".join(ascii(given[name]) for name in ("postgresql_password_file", "create") if name in given)
         return hashlib.sha256(text.encode()).hexdigest()[:32]
 

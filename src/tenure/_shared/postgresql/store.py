@@ -85,10 +85,10 @@ class SharedCopyBackend(MappedBackend):
 
 
 class SharedCopyMonitor(MappedMonitor):
-    """Reports on the shared copy by querying the holder."""
+    """Gets the shared copy's status and metrics from the holder."""
 
     def notices(self) -> dict[str, str]:
-        """Return no notices, since only Raft members have any."""
+        """Return an empty dict, since only Raft members produce notices."""
         return {}
 
     def overview(self) -> Overview:

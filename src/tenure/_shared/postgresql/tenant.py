@@ -46,7 +46,7 @@ class CopyTenant:
             self.exporter.begin()
             self._instance.on_change = self._tend
         self._serving = background().spawn(self._serve(Front(self._instance, channel_listener)))
-        await asyncio.sleep(0)  # a task that is cancelled before it has begun would skip its `finally`
+        await asyncio.sleep(0)  # let the task start, so that its `finally` runs even if it is cancelled
 
     def _tend(self) -> None:
         if self.exporter is not None:
