@@ -26,10 +26,12 @@ __all__ = ["CREDENTIAL_FILES", "Config", "UnsafeConfigWarning", "check_listen_ad
 Duration: TypeAlias = "float | timedelta"  # numbers are in seconds
 
 NS = 1_000_000_000
-GRANTS_WANTED_S = 10  # how long a follower keeps asking for the right to read locally after a read needed it
-MAX_PROMISE_NS = 10 * NS  # caps a member's promise not to vote, even if its leader asks for more
+# After a read needs a grant (the leader's permission to read locally), a follower keeps requesting grants this long.
+GRANTS_WANTED_S = 10
+# The longest time for which a member promises not to vote for another, even if its leader requests a longer promise.
+MAX_PROMISE_NS = 10 * NS
 MAX_RATE_DENOMINATOR = 1000
-# Upper bounds that keep the compiled host's integers from overflowing.
+# Upper bounds that prevent integer overflow in the compiled core.
 MAX_SECONDS = 1e9
 MAX_TICKS = 1 << 29
 MAX_BUSY_POLL_S = 0.001
@@ -38,7 +40,7 @@ MAX_COUNT = (1 << 31) - 1
 MAX_FRAME_BYTES = (1 << 32) - 1  # the frame header has a 32-bit length field
 STREAM_BYTES = 256 << 20
 USUAL_FRAME_BYTES = 40 << 20
-FORMER_FRAME_BYTES = 16 << 20  # the default in the first release
+FORMER_FRAME_BYTES = 16 << 20  # the default `max_frame_bytes` in the first version of tenure
 LIMITS = {
     "max_inflight_messages": MAX_COUNT,
     "max_pending_reads": MAX_COUNT,
@@ -442,7 +444,8 @@ class Config:
             "rate_numerator": self.clock_rate_bound.numerator,
             "rate_denominator": self.clock_rate_bound.denominator,
             "max_message_bytes": self.max_message_bytes,
-            # The rest of a frame is reserved for headers and the key. Earlier releases accepted values this large.
+            # Reserve part of a frame for headers and the key. Reserving more would reject values that earlier versions
+            # of tenure accepted.
             "max_unit_bytes": min(self.max_unit_bytes, self.max_frame_bytes - min(1 << 16, self.max_frame_bytes // 2)),
             "max_inflight_messages": self.max_inflight_messages,
             "max_inflight_bytes": self.max_inflight_bytes,

@@ -32,8 +32,7 @@ class Activity:
         lock_wait_us: the total duration of those attempts.
         lock_timeouts: attempts that timed out because another client held the lock.
         locks_lost: locks and roles that were lost while the protected code was running.
-        posted_limits: the set of rate limits whose refusals were already reported to the group, paired with the time
-            at which to reset the set.
+        posted_limits: the rate limits whose refusals were already reported to the group, and when to clear that set.
     """
 
     def __init__(self) -> None:

@@ -1,8 +1,8 @@
 """Stores *marks*, which record whether the keys in a cache's database may be evicted. Thread-safe.
 
-A leader on the older release 01a181e4 rejects new marks and ignores existing ones. It supports only a legacy mark,
-which has a permanent side effect: unmarked databases are no longer subject to eviction. The legacy mark is therefore
-a last resort, sent only after such a leader has rejected a cache write.
+A leader on the older release 01a181e4 refuses to store these marks and ignores existing ones. It supports only a legacy
+mark, which has a permanent side effect: unmarked databases are no longer subject to eviction. Because of this, the
+legacy mark is a last resort, sent only after a leader on that release has rejected a cache write.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def is_accepted(backend: Backend, request: bytes, timeout_s: float | None) -> bo
 
 
 def mark(backend: Backend, database: int, evictable: bool | None, timeout_s: float | None) -> None:
-    """Record whether `database` is evictable. With `evictable=None`, it is evictable unless already marked otherwise.
+    """Record whether `database` is evictable. None makes it evictable unless it is already marked as not evictable.
 
     Each process sends a given mark only once. A rejected mark is retried on the first call after `ASK_AGAIN_S` seconds.
     """
@@ -81,7 +81,7 @@ def mark_for_older_leader(backend: Backend, database: int, timeout_s: float | No
     try:
         commands.outcome(spans.send(backend, commands.mark_evictable(database, b"?"), timeout_s))
     except InvalidArgument as error:
-        # The "?" detects the release: the older one rejects the argument count, while newer ones reject the value.
+        # Only the older release rejects "?" as an extra argument. Newer ones reject it as an invalid value.
         if "wrong number of arguments" in str(error):
             return is_accepted(backend, commands.mark_evictable(database), timeout_s)
     return False

@@ -36,7 +36,7 @@ MAX_NOTE = 1000
 class LockOwner:
     """The process that holds a lock.
 
-    `host`, `pid` and `since` are None if the holder or the leader runs an old release (commit `3757888` or earlier).
+    `host`, `pid` and `since` are None if the holder or leader runs an old version of tenure (`3757888` or earlier).
 
     Attributes:
         token: the holder's fencing token.

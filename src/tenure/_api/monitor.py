@@ -72,7 +72,7 @@ class Monitor(Generic[B]):
         self.backend = backend
 
     def diagnosis(self) -> str:
-        """Return an error message suffix that explains why calls go unanswered, or "" if unknown. May block briefly."""
+        """Explain why calls go unanswered, as an error message suffix. Returns "" if unknown. May block briefly."""
         return ""
 
     def notices(self) -> Mapping[str, str]:

@@ -89,7 +89,7 @@ def problem_of(held: Held) -> Problem | None:
 def report(backend: Backend, kind: Kind, subject: bytes, message: str, *, lasting: bool) -> None:
     """Publish a notice in the background. Thread-safe.
 
-    A `lasting` notice stays until `resolve`. Any other notice expires after a minute.
+    A `lasting` notice stays until `resolve` is called. Any other notice expires after a minute.
     """
     background().post(lambda: board().show((backend, kind, subject[:MAX_SUBJECT]), message, lasting=lasting))
 

@@ -1,6 +1,6 @@
 """Flags a resent request as a retry when the outcome of the original is unknown.
 
-The original may still arrive later. The leader therefore stores its answer to every flagged request, even one that
+Because the original may still arrive later, the leader stores its answer to every flagged request, even one that
 changed nothing, and replays that answer for any duplicate. The flag is encoded by padding one of the request's varints.
 See `_store/deduplication.pxd` and `_store/locks.pxd` for the formats.
 """

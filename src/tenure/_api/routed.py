@@ -68,7 +68,7 @@ class RoutedKeyValue(KeyValue):
 
         Args:
             function: takes the `Transaction`, and reads and writes through it.
-            keys: keys that select the group. If None, the first key that the function uses selects it.
+            keys: keys that select the group. Defaults to the first key that the function uses.
             timeout: total seconds for all attempts. If None, retries are unlimited and each step uses the engine's
                 default timeout.
 
@@ -121,7 +121,7 @@ class OneGroup(KeyValue):
 
 
 class NameCheck:
-    """Implements `Groups.check_name`: either rejects names that belong to other groups, or warns once."""
+    """Implements `Groups.check_name`. Rejects other groups' names if `refuses` is true, and otherwise warns once."""
 
     def __init__(self, whole: Groups, owner: Backend, *, refuses: bool) -> None:
         self._whole, self._owner, self._refuses = whole, owner, refuses

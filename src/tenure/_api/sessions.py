@@ -54,9 +54,9 @@ class Session:
         return NUMBERED + self._id.to_bytes(8, "little")
 
     def once(self, request: bytes, send: Callable[[bytes], T]) -> T:
-        """Number a request and pass it to `send`, which can then safely resend it.
+        """Add a sequence number to `request` and pass it to `send`, which may then safely retry it.
 
-        Sharing this code with `once_async` through a context manager would add several microseconds to each write.
+        `once_async` duplicates this code, because a shared context manager would add several microseconds per write.
         """
         ticket: list[int] = []
         is_over = False
@@ -101,7 +101,7 @@ class Session:
         return deduplication.encode_for_client(self._id, number, oldest, request)
 
     def _next_numbers(self, ticket: list[int]) -> tuple[int, int]:
-        self._last = number = self._last + 1  # no calls between this line and the next, or a signal handler may run
+        self._last = number = self._last + 1  # add no call before the next line: it could let a signal handler run
         self._open[number] = math.inf
         ticket += (number,)
         oldest, now = self._oldest, now_s()

@@ -1,4 +1,4 @@
-"""Lets a test process replace what `tenure.open` and `tenure.connect` return. See `tenure.testing.sandbox`."""
+"""Lets tests replace the store that `tenure.open` and `tenure.connect` return. See `tenure.testing.sandbox`."""
 
 from __future__ import annotations
 

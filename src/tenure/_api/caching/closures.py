@@ -22,7 +22,7 @@ __all__ = ["Captures", "values_of"]
 
 OWN_STORE = object()  # a placeholder for the cache's own store, so that capturing the store never causes a mismatch
 MAX_ITEMS = 10_000  # size limit for comparing by content, which takes a few microseconds per item
-ITEM_CHARACTERS = 128  # this much text counts as one item
+ITEM_CHARACTERS = 128  # this many characters count as one item towards `MAX_ITEMS`
 
 
 def has_comparable_content(value: object) -> bool:
@@ -72,7 +72,7 @@ def captured_by(function: Any, seen: set[object]) -> Iterator[object]:
             values.append(cell.cell_contents)
     if "<locals>" in function.__code__.co_qualname:
         defaults = (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values())
-        # Skip a default of the outermost function if it has a digest, since the cache key already covers it.
+        # Skip the outermost function's defaults that have a digest, since they are already part of the cache key.
         values += (default for default in defaults if not is_outermost or not content_of(default))
     for value in values:
         inner = value
@@ -125,5 +125,5 @@ class Captures:
         self._values = [Captured(value) for value in values]
 
     def match(self, values: list[object]) -> bool:
-        """Whether another closure's values are known to be the same."""
+        """Whether another closure's `values` match the recorded ones. False if in doubt."""
         return len(self._values) == len(values) and all(map(Captured.matches, self._values, values))

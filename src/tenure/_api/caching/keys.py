@@ -51,7 +51,7 @@ Mode = Literal["given", "plain", "unique"]
 
 
 class Ambiguous(Exception):
-    """A call's key could collide with another call's. The message explains why, and how to fix it."""
+    """Raised if two different calls could have the same cache key. The message explains why, and suggests a fix."""
 
 
 def is_small_scalar(value: object) -> bool:
@@ -87,7 +87,7 @@ def hides_state(instance: Any) -> bool:
             return False
     elif init is object.__init__:
         return False
-    state: Any = object.__getstate__(instance)  # None, the instance's dictionary, or a pair of that and its slots
+    state: Any = object.__getstate__(instance)  # None, `__dict__`, or a (`__dict__`, slots) pair
     return not all(fields.issuperset(part or ()) for part in (state if type(state) is tuple else [state]))
 
 
@@ -107,7 +107,7 @@ def form_of(value: object, mode: Mode = "given") -> str:
     if isinstance(value, int):
         return hex(value)
     if isinstance(value, float):
-        return float.__repr__(value + 0.0)  # -0.0 equals 0.0
+        return float.__repr__(value + 0.0)  # adding 0.0 normalizes -0.0
     if isinstance(value, bytes):
         return bytes.__repr__(value)
     return form_of_object(value, mode)
@@ -215,7 +215,7 @@ class Keys:
         try:
             return form_of(value, mode)
         except (TypeError, RecursionError) as error:
-            if value is self._signature.parameters[name].default:  # such as a sentinel
+            if value is self._signature.parameters[name].default:  # for example, a sentinel object
                 return "default"
             kind = error if isinstance(error, TypeError) else "value that contains itself"
             message = f"{name}: a {kind} cannot be used in a cache key: {STABLE}"

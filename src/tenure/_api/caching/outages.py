@@ -124,7 +124,7 @@ class Outage:
                 return
             if type(error) in data.backend.traits.read_only_errors:
                 # The database is read-only but responsive, so writes fail fast anyway. Further probes would only
-                # prevent it from suspending when idle.
+                # keep an idle database server from being suspended.
                 self._skips_reads = self._skips_writes = False
                 self._probe_checked_at = 0.0
                 return

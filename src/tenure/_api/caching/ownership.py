@@ -2,8 +2,8 @@
 
 Cache keys include neither a function's code nor its captured values, so two functions with the same name would collide.
 Within a process, only the first definition of a name in a file may use the cache. If several closures share a name,
-each must have the same captured values as the one that was called first. The check runs on a function's first call, by
-which time its variables are assigned and its store is open.
+each must have the same captured values as the one that was called first. The check runs on a function's first call,
+when the captured variables have been assigned and the store is open.
 
 Functions only conflict if their stores may share data; see `Backend.data_scope`.
 """

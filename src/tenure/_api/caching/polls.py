@@ -4,8 +4,8 @@ One waiter polls the entry, and the others read it only after that waiter has se
 never results, so no lock is needed: a race just costs an extra request or pause. No waiter relies on another to make
 progress, since any of them may be cancelled or stuck in a blocked event loop.
 
-Polling cannot reveal that the store rejected a claim (because the store is full, for example). After a rejection, each
-waiter therefore makes its own attempt, as long as the entry's state is unchanged.
+If the store rejects a claim (because it is full, for example), the other waiters cannot learn this by polling. So after
+a rejection, each waiter tries to take the claim itself, as long as the entry's state is unchanged.
 """
 
 from __future__ import annotations

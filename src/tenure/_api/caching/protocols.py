@@ -29,7 +29,7 @@ class Cached(Protocol[P, R_co]):
 
         Args:
             *args: the positional arguments of the call.
-            **kwargs: its keyword arguments.
+            **kwargs: the keyword arguments of the call.
 
         Raises:
             InvalidArgument: an argument's type cannot be part of a cache key, or the result is not JSON-serializable.
@@ -40,7 +40,7 @@ class Cached(Protocol[P, R_co]):
 
         Args:
             *args: the positional arguments of the call.
-            **kwargs: its keyword arguments.
+            **kwargs: the keyword arguments of the call.
 
         Raises:
             Timeout, OutcomeUnknown: the store did not answer, so the result may still be cached.
@@ -80,7 +80,7 @@ complete_docstrings(AsyncCached, Cached)
 
 
 class Inferred(Protocol[P, R_co]):
-    """A cached function that returns `R_co`. The `Never` overloads catch functions that return `Any`."""
+    """A cached function that returns `R_co`. The `Never` overloads keep `Any` from being treated as a coroutine."""
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
         """Return the stored result of a call, or compute and store it."""

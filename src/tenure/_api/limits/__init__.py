@@ -1,1 +1,1 @@
-"""Rate limits. `calls.py` defines the store's methods, and `limiter.py` explains when a process can decide locally."""
+"""Rate limits. See `calls.py` for the store's methods, and `limiter.py` for when a request can be allowed locally."""

@@ -56,7 +56,7 @@ Steps: TypeAlias = "Generator[bytes | tuple[Read, list[bytes]], Any, T]"  # yiel
 Batch: TypeAlias = "dict[Window, list[Question]]"
 
 SMALL_PART = 64  # a refused request may still be counted if it costs at most 1/64 of the limit
-# Only large, busy rate limits cause this many conflicts. A small one is used up first.
+# Only large, busy rate limits cause this many conflicts. A small limit is exhausted before that can happen.
 MAX_CONFLICTS = 12
 
 
@@ -122,9 +122,9 @@ def reset(names: list[Name]) -> Steps[None]:
 
 
 def needs_care(question: Question, now: float) -> bool:
-    """Whether a request must be counted by `count_carefully` instead of a plain addition.
+    """Whether a request must be counted by `count_carefully` instead of a plain increment.
 
-    A plain addition counts a request even if it is refused, which can waste capacity that later requests could use.
+    An increment also counts a refused request, which can waste capacity that later requests could use.
     """
     window = question.window
     is_large = question.cost * SMALL_PART > question.limit
@@ -157,7 +157,7 @@ def count_together(batch: Batch, grant: Grant) -> Steps[None]:
         sent, counted = window.unconfirmed(), questions and fitting(window, questions, asked_at)
         parts.append((window, sent, counted))
         additions.append((window.counters[0], sent + cost_of(counted) if counted else sent, window.ttl_ms))
-        if window.slides:  # also read the previous counter, which other processes may have updated late
+        if window.slides:  # also read the previous window's counter, since other processes may report late
             additions.append((window.counters[1], 0, window.ttl_ms // 2))
     answers = iter((yield commands.count(additions)))
     now = now_s()

@@ -1,8 +1,8 @@
 """`Credit`: the fraction of each rate limit that a process may spend locally, without first asking the group.
 
 All processes together get a quarter of each limit. A process *reserves* its share by holding a lock whose name encodes
-the amount. Locks are used because they expire, work when the store is full, do not show up as keys, and exist in every
-release. Two rules keep the total within bounds:
+the amount. Locks are used because they expire, work when the store is full, do not show up as keys, and are supported
+by every version of tenure. Two rules keep the total within bounds:
 
 - After increasing its reservation, a process lists all reservations and uses only the credit that the others have not
   reserved. If several processes race, the last one to list the reservations sees all of them.
@@ -96,7 +96,7 @@ class Credit:
     """
 
     def __init__(self, backend: Backend, send_counts: Callable[[], Awaitable[bool]]) -> None:
-        """`send_counts` must report all locally allowed requests, and return whether the group received them."""
+        """`send_counts` reports all locally allowed requests to the group and returns whether it succeeded."""
         self._backend = backend
         self._send_counts = send_counts
         self._prefix = b"%b%b:" % (RESERVATION, os.urandom(8).hex().encode())
@@ -120,7 +120,7 @@ class Credit:
             background().post(self._start)
 
     def held_since(self, instant: float) -> Grant:
-        """Return the largest grant that the process has held since `instant` or earlier, or else `NO_GRANT`."""
+        """Return the largest grant that began at or before `instant`, or `NO_GRANT` if there is none."""
         for grant in reversed(self.grants):
             if grant.since <= instant:
                 return grant
@@ -185,7 +185,7 @@ class Credit:
     async def _list(self) -> tuple[int, int, int]:
         """List the reservations of all processes.
 
-        Returns the units that other processes leave free, the units in an equal share, and the number of locks listed.
+        Returns (units not reserved by other processes, units in an equal share, number of locks listed).
         """
         try:
             held = await self._backend.query_async(holders_command(RESERVATION, RESERVATION[:-1] + b";"), None)

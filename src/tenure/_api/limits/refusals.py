@@ -35,7 +35,7 @@ __all__ = ["PREFIX", "RefusingLimit", "note_refusal", "refusing_limit_of"]
 PREFIX = b"\0refusing:"  # lock name prefix, followed by the window length in milliseconds, the limit and the key
 SHOWN_S = 60.0
 PERIOD_S = 20.0
-MAX_POSTED = 10  # notices per process and period
+MAX_POSTED = 10  # the most notices a process may post per period
 
 
 class RefusingLimit(NamedTuple):

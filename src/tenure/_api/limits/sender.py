@@ -75,7 +75,7 @@ class Sender:
         self._begun: collections.deque[Window] = collections.deque()
         self._is_resting = True
         # Only the background thread uses these:
-        self._ends: list[tuple[float, int, Window]] = []  # a heap
+        self._ends: list[tuple[float, int, Window]] = []  # a heap of windows, ordered by end time
         self._flushes: list[asyncio.Future[bool]] = []
         self._wakeup: asyncio.Event | None = None
         self._task: asyncio.Task[None] | None = None
@@ -103,7 +103,7 @@ class Sender:
 
     def queue(self, window: Window, *, is_pressing: bool) -> None:
         """Queue a window's counts for sending: in the next round if `is_pressing`, else within `LONG_PAUSE_S`."""
-        if self._is_resting:  # start the task up front as well, in case the caller is interrupted below
+        if self._is_resting:  # start the task before queueing too, in case the caller is interrupted partway
             background().post(self._start)
         self.unsent.add(window)
         if is_pressing:
@@ -316,7 +316,7 @@ class Sender:
         if not self.is_closed and not isinstance(error, Closed):
             self._report(f"cannot update the rate-limit counters: {error}")
         self.silent_since = -math.inf
-        # Pass a timeout on only to the callers that have no deadline of their own.
+        # Report a timeout only to callers that have no deadline. The others keep waiting.
         if isinstance(error, Timeout | OutcomeUnknown):
             questions = [waiter for waiter in (*questions, *self._questions.copy()) if not waiter.has_deadline]
             error = Timeout(f"{NO_ANSWER}: {error}")

@@ -141,11 +141,11 @@ class Attempt:
         return listing if listing.has_waiters or len(listing.permits) >= self._size else (yield from self.take())
 
     def take(self) -> Steps[Listing]:
-        """Take a permit for each waiter, list all permits, and release those of ours that exceed the size."""
+        """Take a permit for each waiter, list all permits, then release any of ours that do not fit the semaphore."""
         began = now_s()
         permits = list(map(self._new_permit, self._waiters))
         yield together([(permit.take, permit.take_async, (self._deadline,)) for permit in permits])
-        # After a slow acquisition, a server on the older release `01a181e4` may omit a permit from the listing.
+        # After a slow acquisition, a server on the older version `01a181e4` may omit a permit from the listing.
         was_quick = now_s() < began + self._terms.certain_s
         for permit in permits:
             renewals().keep(permit)
@@ -197,7 +197,7 @@ class Attempt:
     def _look_promptly(self) -> Steps[Listing]:
         """List the permits, retrying until an answer arrives fast enough to trust. Raises `Timeout` if none does.
 
-        The older release `01a181e4` uses the server's clock to decide which permits have expired. If the server stalls
+        The older version `01a181e4` uses the server's clock to decide which permits have expired. If the server stalls
         just before listing them, it omits permits that were renewed during the stall. However, holders give up on a
         permit slightly before it expires. A listing that finishes within that safety margin cannot miss an active
         holder with the same TTL.
@@ -231,7 +231,7 @@ async def call_each_async(steps: list[Step]) -> list[Any]:
 
 
 def advance(steps: Steps[Listing], result: object) -> Step | Listing:
-    """Resume the steps with a call's `result`. Returns the next step, or the listing once the steps have ended."""
+    """Send `result` to the generator. Returns its next step, or the final listing if it has finished."""
     try:
         return steps.send(result)
     except StopIteration as end:

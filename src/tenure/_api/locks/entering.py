@@ -105,7 +105,7 @@ class Entering:
         )
 
     def _own_permit(self) -> Acquisition | None:
-        """Return the permit from the direct attempt. Without one, return None, or raise `LockHeld` if time is up."""
+        """Return the permit from the direct attempt, if any. Raises `LockHeld` if there is none and time is up."""
         permit = self._attempt.permits.get(self._waiter)
         if permit is None and now_s() >= self._deadline:
             raise self._terms.held()
@@ -114,7 +114,7 @@ class Entering:
     def _collect(self) -> Acquisition | None:
         """Return the permit that the waitlist took for this caller, or raise the error from that attempt.
 
-        Returns None if the caller came for the permit too late and must start over.
+        Returns None if the caller took too long to collect the permit and must start over.
         """
         outcome = self._waiter.collect()
         if isinstance(outcome, Exception):

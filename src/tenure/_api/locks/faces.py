@@ -55,9 +55,9 @@ class LockObject(Generic[L]):
     """Base class of `Lock` and `AsyncLock`. Thread-safe, and safe to interrupt at any point.
 
     Each lock object keeps its acquisitions in a linked list. A granted acquisition is appended with an atomic
-    `setdefault`, but only if the previous one has ended. Only one block can therefore run per object, even if the lock
-    has been lost. If a waiter gets the lock while the previous block is still running, the waiter releases the lock so
-    that other clients can proceed. It tries again when that block ends.
+    `setdefault`, but only if the previous one has ended. This ensures that only one block runs per object, even if the
+    lock has been lost. If a waiter gets the lock while the previous block is still running, the waiter releases the
+    lock so that other clients can proceed, and tries again when that block ends.
     """
 
     _new_loss: Callable[[Terms, Acquisition | None], L]
@@ -159,9 +159,9 @@ class LockObject(Generic[L]):
             raise InvalidArgument(BLOCKS_ITS_HOLDER) if deadline == math.inf else LockHeld(BLOCKS_ITS_HOLDER)
 
     def _keep(self, acquisition: Acquisition) -> bool:
-        """Start a granted acquisition's block.
+        """Start renewing a newly granted lock, and let its block run.
 
-        Returns False if the previous block is still running, in which case the caller must release the grant.
+        Returns False if the previous block is still running, in which case the caller must release the lock.
         """
         renewals().keep(acquisition)
         if self._admit(acquisition):
@@ -482,7 +482,7 @@ async def give_back_async(acquisition: Acquisition | None) -> None:
 
 
 def may_wait() -> bool:
-    """Whether the current thread may block for a release: false on the background thread and in gevent's hub.
+    """Whether this thread may block while releasing a lock. False on the background thread and in gevent's hub.
 
     The garbage collector can run in either place, and may exit a `with` block there by closing a generator.
     """

@@ -73,7 +73,7 @@ def request_for(name: bytes, token: int, force: bool) -> bytes:
 def explaining_refusals(force: bool) -> Iterator[None]:
     """Turn an older leader's error into a `Refused` that advises an upgrade.
 
-    Older releases treat the request as malformed.
+    Older versions of tenure reject a revocation as a malformed request.
     """
     try:
         yield

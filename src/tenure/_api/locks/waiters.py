@@ -1,4 +1,4 @@
-"""`Waiter`: a caller that is waiting for a semaphore permit, and the result that the background thread gives it."""
+"""`Waiter`: represents a caller waiting for a semaphore permit, and receives the result from the background thread."""
 
 from __future__ import annotations
 
@@ -73,5 +73,5 @@ class Waiter:
         self._is_answered = True
         if isinstance(outcome := self.outcome, Acquisition):
             discard(outcome)
-        # Otherwise the waitlist would consider this caller hung, and make all waiters in its thread start over.
+        # Mark the outcome as collected, or the waitlist would treat this thread as hung and restart all its waiters.
         self._uncollected.clear()

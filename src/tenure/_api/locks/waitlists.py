@@ -1,4 +1,4 @@
-"""`Waitlist`: a process's callers that are waiting for a semaphore, and the tasks that admit them.
+"""`Waitlist`: tracks the callers in this process that are waiting for a semaphore, and obtains permits for them.
 
 Waiters send no requests themselves; the background thread acquires permits on their behalf. Waiters that arrive
 together form a *party*, which waits for the semaphore's *queue* lock with a single request. The leader grants that lock
@@ -7,7 +7,7 @@ in order of arrival, which keeps the semaphore fair across processes. This is co
 
 A party's *turn* lasts as long as it holds the queue lock. During its turn, the party renews that lock, polls for free
 permits and takes them. Releasing a permit in this process triggers an immediate poll. The party releases the queue lock
-before its last waiter returns. If that waiter immediately asks for another permit, it then finds the queue empty.
+before its last waiter returns, so that this waiter finds the queue empty if it immediately asks for another permit.
 
 Safety does not depend on any of this. See `admission` for the rule that admits callers, and for the terminology.
 """
@@ -47,13 +47,13 @@ __all__ = ["Waitlist", "waitlist_of"]
 
 QUEUE_TTL_S = 3.0  # the longest that a dead or hung waiter at the head of the queue can delay the others
 FIRST_POLL_S, MAX_POLL_S, POLL_GROWTH = 0.002, 0.05, 1.5
-# Each party's turn in the queue costs several round trips, so fewer and larger parties are cheaper. After one party has
-# joined the queue, the next party therefore pauses to collect more waiters. The pause is GATHER_S for each party that
-# this process has in the queue, up to MAX_GATHER_S.
+# Each party's turn in the queue costs several round trips, so fewer and larger parties are cheaper. To make parties
+# larger, a party that follows another into the queue first pauses to collect more waiters. The pause is GATHER_S for
+# each party that this process has in the queue, up to MAX_GATHER_S.
 GATHER_S, MAX_GATHER_S = 0.002, 0.02
 TRYING_S = 0.25  # how long new waiters wait for earlier callers to finish their direct attempts
 MAX_DOUBLINGS = 6
-MAX_AT_ONCE = 128  # permits per attempt, limited so that the attempt finishes well within their TTL
+MAX_AT_ONCE = 128  # the most permits per attempt, so that the attempt finishes well before they expire
 CLOSED = "the store is closed"
 
 Outcomes: TypeAlias = "dict[Waiter, Acquisition | Exception]"
@@ -95,7 +95,7 @@ class Waitlist:
         self.trying: dict[Waiter, None] = {}
         self.waiting: dict[Waiter, None] = {}
         self.waiting_tasks: dict[Waiter, None] = {}
-        self._notifier = Notifier()  # signals releases, and the end of direct attempts
+        self._notifier = Notifier()  # notified when a permit is released or a direct attempt ends
         self._released: deque[int] = deque()  # the tokens of recently released permits
         self._arrived = Party()
         self._queued: set[Party] = set()
@@ -150,7 +150,7 @@ class Waitlist:
             background().spawn(self._receive())
 
     async def _receive(self) -> None:
-        """Group new waiters into parties. If the queue is empty, try to admit a party directly; otherwise it queues."""
+        """Group new waiters into parties and queue them. If the queue is empty, first try to admit them directly."""
         try:
             while self._arrived.waiters:
                 party = await self._gather()
@@ -182,9 +182,9 @@ class Waitlist:
         return party
 
     async def _admit_at_once(self, party: Party) -> None:
-        """Admit waiters for the permits that are free now.
+        """Admit waiters without queueing, using only the permits that are free now.
 
-        Permits freed later may belong to other processes' waiters.
+        Waiters in other processes may be first in line for permits that become free later.
         """
         listing = None
         while party.waiters and listing is None:

@@ -178,7 +178,7 @@ class Job:
         except asyncio.CancelledError as error:
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise
-            return error  # this task was not cancelled; the job awaited something that was
+            return error  # the cancellation came from something the job awaited, not from this task
         except SystemExit as error:
             return error
         return None

@@ -18,8 +18,8 @@ __all__ = ["SWITCH", "call_wrapped", "dedicate", "holds", "switch", "takes_part"
 SWITCH = "TENURE_SCHEDULES"
 ON, OFF = ("on", "1", "true", "yes"), ("off", "0", "false", "no")
 
-# The frameworks that have disabled runs because this process is not a server. They cannot just set the environment
-# variable `SWITCH`, since child processes would inherit it.
+# The frameworks that have disabled runs because this process is not a server. They cannot just set `TENURE_SCHEDULES`,
+# since child processes would inherit that environment variable.
 holds: set[str] = set()
 wrappers: list[Callable[[Callable[[Run], Any], Run], Any]] = []  # each takes (call, run), and calls `call(run)`
 is_dedicated = False
@@ -46,7 +46,7 @@ def dedicate() -> None:
 
 
 def call_wrapped(call: Callable[[Run], Any], run: Run) -> Any:
-    """Call a scheduled function inside all wrappers."""
+    """Call a scheduled function through the wrappers that frameworks have registered."""
     for wrapper in wrappers:
         call = partial(wrapper, call)
     return call(run)

@@ -74,7 +74,7 @@ class Plan:
         return replace(record, every=self._description[0], tz=self._description[1])
 
     def matches(self, record: Record) -> bool:
-        """Whether `record` was written under this plan's timetable.
+        """Whether `record` was written by a process that used the same timetable as this plan.
 
         The older version 3757888 did not record the timetable. Its records match if their due time fits this timetable.
         """

@@ -72,7 +72,7 @@ class Record:
         return replace(self, due_ms=due_ms, state="running", attempt=1, token=0, error=None, handed_back=0)
 
     def ended(self, error: str | None, now_ms: int, duration_ms: int | None) -> Record:
-        """Return the record after this run has succeeded, or has failed with `error`."""
+        """Return a copy of the record that marks the run as failed with `error`, or as done if `error` is None."""
         record = replace(self, error=error, duration_ms=duration_ms)
         if error is None:
             return replace(record, state="done", succeeded_ms=now_ms, failures_in_a_row=0)

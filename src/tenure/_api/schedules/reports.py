@@ -78,7 +78,7 @@ class Reports:
 
     @contextlib.contextmanager
     def running(self, due_ms: int) -> Iterator[None]:
-        """Wrap a run. A run with no time limit is reported as overdue for as long as it delays the next one."""
+        """Monitor a run. If it has no time limit, report it as overdue for as long as it delays the next run."""
         plan, is_shown = self._plan, False
         limit_s = (plan.timetable(due_ms) - due_ms) / 1000 + TOLERANCE_S
 

@@ -58,7 +58,7 @@ def instant_of(date: datetime) -> int:
 def zone_of(tz: str | tzinfo) -> tzinfo:
     """Resolve the `tz` argument to a time zone."""
     if isinstance(tz, tzinfo):
-        # Used as a plain `tzinfo`, a pytz zone has its 19th-century offset, which puts Berlin 7 minutes off.
+        # A pytz zone used as a plain `tzinfo` applies a 19th-century UTC offset (7 minutes off for Berlin).
         name = getattr(tz, "zone", None) if hasattr(tz, "localize") else None
         return tz if name is None else zone_of(name)
     try:
@@ -137,7 +137,7 @@ def next_beginning(is_wanted: Callable[[datetime], bool], zone: tzinfo, after: i
     """
     while not is_wanted(day := date_of(after := next_daily(time(), zone, after), zone)):
         days = next(days for days in count(1) if is_wanted(day + timedelta(days)))
-        after += max(0, days - 2) * DAY_MS  # stop short, since a day can be less than 24 hours
+        after += max(0, days - 2) * DAY_MS  # leave a margin, since a day can be shorter than 24 hours
     return after
 
 

@@ -34,7 +34,7 @@ TTL_S = 600.0
 REVIEW_S = 120.0
 SETTLING_S = 1.0  # an initial delay, so that short-lived processes publish nothing
 RETRY_S = 10.0
-# The maximum number of fields that one process publishes. A program might create a settings object for every tenant.
+# The most fields that one process publishes. Limited because a program might create a settings object per tenant.
 MAX_FIELDS = 500
 MAX_TEXT = 200
 
@@ -48,7 +48,7 @@ class Field(NamedTuple):
         type: the field's type, as written in source code.
         default: the default value as JSON, or None if there is none.
         choices: the allowed values as JSON, if there are only a few.
-        is_secret: whether the page hides its value.
+        is_secret: whether the page hides the field's value.
     """
 
     type: str

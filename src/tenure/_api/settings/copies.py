@@ -66,7 +66,7 @@ class Search:
         if isinstance(value, str | int | float | None) or depth > MAX_DEPTH:
             return None
         if id(value) not in self.found:
-            self.found[id(value)] = (value, None)  # a value may contain itself
+            self.found[id(value)] = (value, None)  # stops the recursion if the value contains itself
             self.found[id(value)] = (value, self._new_copier(value, depth + 1))
         return self.found[id(value)][1]
 

@@ -24,7 +24,7 @@ __all__ = ["DeferredFeed"]
 
 
 class DeferredFeed:
-    """A substitute for a `LiveSettings` that opens the store on first use, and then delegates. Thread-safe."""
+    """A thread-safe placeholder that opens the store on first use, then delegates to the real `LiveSettings`."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class DeferredFeed:
 
     @property
     def prefix(self) -> bytes:
-        """The prefix of the settings' keys. Reading it opens the store."""
+        """The prefix of the settings' keys. Accessing this property opens the store."""
         return self._feed().prefix
 
     @property

@@ -34,7 +34,7 @@ class Expiries:
     """
 
     def __init__(self, backend: Backend, notifier: Notifier) -> None:
-        """`notifier` is notified when `has_news` becomes true."""
+        """`notifier` is used to wake the caller when TTL replies arrive (see `has_news`)."""
         self._backend, self._notifier = backend, notifier
         self._due: dict[bytes, float] = {}
         self._unknown: set[bytes] = set()  # the keys whose TTLs have not been requested yet

@@ -73,8 +73,8 @@ class Feed:
         """Register a function to be called whenever the settings change.
 
         Callbacks run one at a time in a separate thread. Changes that arrive while a callback is running are reported
-        together in the next call. A coroutine function runs on the event loop from which it was registered. If no such
-        loop is running, it gets a new one.
+        together in the next call. A coroutine function runs on the event loop from which it was registered, or on a new
+        loop if no such loop is running.
 
         Args:
             callback: called as `callback(before, after)`, with two instances of the model.

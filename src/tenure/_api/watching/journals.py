@@ -9,9 +9,9 @@ is replaced. This code runs only on tenure's background thread, or on a helper t
 idle.
 
 A cursor that is ahead of the store's version is rejected. Such a cursor comes from different data, for example from
-before a restore, and the watcher would miss every change until the store reached that version. A valid cursor can also
-be ahead of a lagging replica, so the check waits until the replica reflects every acknowledged write. Without a
-replica, the leader checks the cursor.
+before a restore. If it were accepted, the watcher would miss every change until the store reached that version. A valid
+cursor can also be ahead of a lagging replica, so the check waits until the replica reflects every acknowledged write.
+Without a replica, the leader checks the cursor.
 """
 
 from __future__ import annotations
@@ -43,10 +43,10 @@ BEYOND = (
 )
 FORGOTTEN = "the requested changes are no longer available: take a snapshot, and watch from its version"
 PAGE = 1000
-WAIT_S = 3.0  # how long the leader keeps a query for changes open
+WAIT_S = 3.0  # how long the leader waits for a change before answering a long poll
 SLEEP_S = 0.5  # how often to check whether the member has stopped
 POLL_S = 0.01  # the polling interval if no helper thread can be started
-PAUSE_S = 0.004  # throttles spurious wakeups, such as from a busy key that happens to pass the member's filter
+PAUSE_S = 0.004  # throttles spurious wakeups, e.g. from a busy unwatched key that the member fails to filter out
 
 
 class JournalSleep:
@@ -130,7 +130,7 @@ class ChangeReader:
     """
 
     def __init__(self, backend: Backend, prefixes: WatchedPrefixes, after: Position, *, waits: bool) -> None:
-        """Create a reader of the changes that follow the cursor `after`.
+        """Create a reader that starts at the first change after the cursor `after`.
 
         With `waits`, the reader can wait for new changes, either by long-polling the leader or by asking the replica's
         member to wake this process.
@@ -171,7 +171,7 @@ class ChangeReader:
             try:
                 raise self._error
             finally:
-                self._error = None  # the traceback would keep this reader alive, and with it a member's memory
+                self._error = None  # the traceback would keep this reader, and the member's memory, from being freed
         page = self._from_replica()
         if page is None:
             page = await self._from_elsewhere()
@@ -216,7 +216,8 @@ class ChangeReader:
 
     async def _from_elsewhere(self) -> ChangePage:
         try:
-            is_replica_back = await self._backend.fence_async(now_s() + WAIT_S) is not None  # waits for takeover
+            # If another process is taking over the member, this waits for it.
+            is_replica_back = await self._backend.fence_async(now_s() + WAIT_S) is not None
         except MemberFailed:  # `watched_view` raises if the member will not be replaced
             await asyncio.sleep(POLL_S)
             is_replica_back = True

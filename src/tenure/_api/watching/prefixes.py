@@ -1,4 +1,4 @@
-"""`WatchedPrefixes`: the key prefixes whose changes one `ChangeReader` asks for. Background thread only.
+"""`WatchedPrefixes`: the key prefixes that one `ChangeReader` watches. Used only on the background thread.
 
 Adding or removing a prefix must take constant time, so the enclosing key range never shrinks, and requests to the
 leader may still include removed prefixes. As a result, a batch of changes may contain keys that nobody is watching.
