@@ -312,7 +312,7 @@ def test_the_error_for_a_dict_as_a_value_names_json(store):
         lambda: store.compare_and_set("a", b"1", {}),
         lambda: store.run(lambda transaction: transaction.set("a", {})),
     ):
-        with pytest.raises(InvalidArgument, match=r"not dict: .*`store\.json`"):
+        with pytest.raises(InvalidArgument, match=r"not dict\. .*`store\.json`"):
             write()
 
 
