@@ -2,7 +2,7 @@
 
 Three members and their caller run about a dozen threads that wake each other. A context switch on the same core takes
 about a microsecond, but waking an idle core takes several microseconds, or tens in a virtual machine. Alternating
-between the two clusters does not cancel out this effect, because the kernel may place each cluster's threads
+between the two clusters does not cancel out this effect, because the kernel may place each cluster's unpinned threads
 differently and leave them there for seconds.
 """
 

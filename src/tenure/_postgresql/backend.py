@@ -47,7 +47,7 @@ MAX_READ_PAUSE_S = 0.25  # each read runs a statement on the application's datab
 
 
 def traits_of(terms: Terms) -> Traits:
-    """Return the traits that distinguish a PostgreSQL store from a Raft store."""
+    """Return the traits that distinguish a PostgreSQL store, shared or not, from a Raft store."""
     return Traits(
         max_read_pause_s=MAX_READ_PAUSE_S,
         write_pause_s=WRITE_PAUSE_S,

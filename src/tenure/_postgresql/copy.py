@@ -117,7 +117,7 @@ class Copy:
 
     @property
     def has_gone_back(self) -> bool:
-        """Whether the database lost rows, and the version has not yet been raised above what readers saw."""
+        """Whether the database lost rows, and no new epoch has yet raised the version above what readers saw."""
         return (
             self.driver is not self.shown
             and self.ledger is not None

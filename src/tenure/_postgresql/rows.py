@@ -145,7 +145,7 @@ class Epoch(NamedTuple):
 
 
 class State(enum.IntEnum):
-    """The lease state of a key prefix. LEASED allows reads from memory, and only OPEN allows writes."""
+    """The lease state of a key prefix. LEASED allows reads from memory, and writers wait until it is OPEN."""
 
     OPEN = 0
     LEASED = 1

@@ -57,7 +57,7 @@ MAX_POSTPONEMENTS = 20  # SIGTERM must take effect even if the main thread never
 
 start_new_thread = unpatched("_thread", "start_new_thread")  # needs none of `threading`'s locks
 sleep = unpatched("time", "sleep")
-thread_id = unpatched("_thread", "get_ident")  # not imported from `waiting`, to avoid loading asyncio
+thread_id = unpatched("_thread", "get_ident")  # importing it from `waiting` would make the keeper load asyncio
 
 # Other modules add cleanup steps to these lists at import time. Each step must be idempotent, and safe to run in a
 # forked child that never used the step's module.

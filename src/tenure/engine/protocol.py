@@ -498,8 +498,8 @@ class Members(Protocol):
 class LeaseProvider(Protocol):
     """An engine that provides what a coordinator needs to maintain a lease. Reading the properties never raises.
 
-    Every commit and quorum read on the leader renews the lease. The new lease period starts just before the call was
-    made. For this to be safe, the engine must guarantee the following:
+    Every commit and quorum read on the leader renews the lease. The lease's duration is measured from just before the
+    call began. For this to be safe, the engine must guarantee the following:
 
     - Once a majority has acknowledged a message, no other member can be elected until the leader's clock has advanced
       by `lease_duration_ns` since the message was sent. This must hold despite clock drift and voter restarts.

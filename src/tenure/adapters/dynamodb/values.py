@@ -37,7 +37,7 @@ KINDS = frozenset({"S", "N", "B", "SS", "NS", "BS", "M", "L", "BOOL", "NULL"})
 MAX_LEVELS = 32
 MAX_ITEM_BYTES = 409_600
 MAX_NAME_BYTES = 65_535
-LONG_NAME = MAX_NAME_BYTES // 4  # a name with more characters than this may exceed `MAX_NAME_BYTES`
+LONG_NAME = MAX_NAME_BYTES // 4  # a name with more characters than this may exceed `MAX_NAME_BYTES` in UTF-8
 DATATYPES = "must contain exactly one of the supported datatypes"
 
 # A stored record consists of this format byte, the item's size, and its JSON.

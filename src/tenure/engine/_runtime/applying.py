@@ -319,7 +319,7 @@ class ApplyPump:
         return True
 
     def _pieces(self, index: int, term: int) -> Iterable[bytes]:
-        """Return the chunks to restore, using the closing snapshot if it is newer to avoid replaying calls."""
+        """Return the chunks to restore. To avoid replaying calls, use the closing snapshot if it is newer."""
         if self._start.closed is not None and index < self.closed_index:
             return self._start.closed.read()
         return self._edge.pieces(index, term) if index else iter(self._start.initial)
