@@ -175,8 +175,8 @@ class MachineReads:
 def read_by_the_machine() -> InvalidArgument:
     """Log and return the error for a `read` from inside the state machine.
 
-    The error must be a subclass of `Refused`, so that logs written by earlier releases replay the same way. Failed
-    commands are normally logged during the rollback, but a refusal causes no rollback, so we log the error here.
+    The error must subclass `Refused`, so that Raft logs from earlier releases replay the same way. The rollback code
+    normally reports a failed command, but a refusal causes no rollback, so this function calls the logger itself.
     """
     message = "read cannot be called by the state machine itself; access its attributes directly"
     logger.error(

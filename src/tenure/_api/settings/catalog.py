@@ -108,7 +108,7 @@ async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Fiel
         while True:
             try:
                 await review(backend, prefix, notes)
-            except TenureError as error:  # for example, the older version 3757888 does not support notes
+            except TenureError as error:  # for example, members on release `3757888` do not support lock notes
                 await asyncio.sleep(RETRY_S if error.retryable else max(REVIEW_S, backend.traits.poll_interval_s))
             else:
                 await asyncio.sleep(max(REVIEW_S, backend.traits.poll_interval_s))
