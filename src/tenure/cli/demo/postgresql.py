@@ -81,7 +81,7 @@ def run(url: PostgresqlUrl, seconds: float | None, rate: float, *, kills_chief: 
         stack.callback(store.close)
         click.echo(f"Three instances use {terms.address}.")
         click.echo(
-            "Each reads a flag, increments a counter, and competes for a role. "
+            "Each reads a flag, increments a counter, and competes for a role.\n"
             "Ctrl-C ends the demo and drops the store.\n"
         )
         instances = [Instance(number, url, rate / 12) for number in (1, 2, 3)]
