@@ -7,17 +7,23 @@ those of outgoing connections and those that tenure chooses itself, and all test
 from __future__ import annotations
 
 import fcntl
+import functools
 import os
 import socket
 import tempfile
 from pathlib import Path
 
 PORTS = range(10_000, 20_000)
-COUNTER = Path(tempfile.gettempdir()) / f"tenure-test-ports-{os.getuid()}"
+
+
+@functools.cache
+def counter_file() -> Path:
+    """Return the counter's path. It is chosen on first use, because `shell.py` may change TMPDIR after the import."""
+    return Path(tempfile.gettempdir()) / f"tenure-test-ports-{os.getuid()}"
 
 
 def next_port() -> int:
-    descriptor = os.open(COUNTER, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+    descriptor = os.open(counter_file(), os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
         drawn = int.from_bytes(os.pread(descriptor, 8, 0))

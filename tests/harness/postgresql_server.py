@@ -20,6 +20,7 @@ from pathlib import Path
 import pytest
 from tests.harness.ports import free_port
 from tests.harness.processes import Process
+from tests.harness.skips import lacking
 from tests.harness.waiting import wait_until
 
 HOW = "install PostgreSQL and PgBouncer (apt-get install postgresql pgbouncer), or set TENURE_POSTGRESQL"
@@ -37,8 +38,7 @@ names = (f"s{os.getpid()}_{number}" for number in itertools.count())
 
 
 def missing(what):
-    """CI installs everything, so a skip there would hide a fault."""
-    (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"{what} is missing: {HOW}")
+    lacking(f"{what} is missing: {HOW}")
 
 
 def programs() -> Path:

@@ -22,9 +22,14 @@ PACKAGES = {
 }
 
 
+def is_strict() -> bool:
+    """Whether missing programs and all warnings fail tests. Our CI sets the variable, since it installs everything."""
+    return os.environ.get("STRICT_TESTS") == "1"
+
+
 def lacking(message: str) -> NoReturn:
-    """Skip the test because a program is missing. CI installs them all, so there it fails instead."""
-    if os.environ.get("CI") == "true":
+    """Skip the test because a program is missing, or fail it if `STRICT_TESTS=1`."""
+    if is_strict():
         pytest.fail(message)
     pytest.skip(message)
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from tests.harness.compiled_sources import ROOT
 from tests.harness.processes import PACKAGES
+from tests.harness.skips import lacking
 from tests.harness.waiting import HANG_S
 
 DEBIANS = Path("/usr/bin/python3.11")
@@ -48,7 +49,7 @@ def run():
     if sys.version_info[:2] != (3, 11):
         pytest.skip("the compiled modules are not those of Python 3.11")
     if not DEBIANS.exists():
-        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"{DEBIANS} is missing: it is Debian 12's")
+        lacking(f"{DEBIANS} is missing: it is Debian 12's")
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
     variables = inherited | {"PYTHONPATH": os.pathsep.join([str(PACKAGES), *site.getsitepackages()])}
 

@@ -8,7 +8,6 @@ CI checks the exposed modules, which cover our C++ and our calls of Python's C A
 
 from __future__ import annotations
 
-import os
 import re
 import runpy
 import shutil
@@ -21,6 +20,7 @@ from pathlib import Path
 import pytest
 from tests.harness.compiled_sources import ROOT, SOURCES, compiled_modules, dependencies
 from tests.harness.generated_cpp import generated_file
+from tests.harness.skips import lacking
 
 pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(1800)]
 
@@ -36,8 +36,7 @@ PYTHON_API = re.compile(r"cpython|Python\.h|\b_?Py[A-Z_]")
 
 def require(*programs):
     if missing := [program for program in programs if not shutil.which(program)]:
-        assert os.environ.get("CI") != "true", f".ci/run must install {missing}"
-        pytest.skip(f"needs {' and '.join(missing)}: apt-get install g++-aarch64-linux-gnu qemu-user")
+        lacking(f"needs {' and '.join(missing)}: apt-get install g++-aarch64-linux-gnu qemu-user")
 
 
 def complaints(compiler, flags, sources):

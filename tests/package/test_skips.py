@@ -1,4 +1,4 @@
-"""A run ends with one line for each reason to skip. In CI, a missing program is a failure."""
+"""A run ends with one line for each reason to skip. With `STRICT_TESTS=1`, a missing program is a failure."""
 
 import os
 import subprocess
@@ -26,14 +26,14 @@ def test_marked(): pass
 NO_SERVER = "redis-server is not installed: apt install redis-server"
 
 
-def run(folder, *options, ci=""):
+def run(folder, *options, strict=""):
     (folder / "pytest.ini").write_text("[pytest]\n")
     (folder / "test_some.py").write_text(TESTS)
     (folder / "test_whole.py").write_text(
         "import pytest; pytest.importorskip('absent', reason='browser: none was found')"
     )
     command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "tests.harness.skips", "-ra"]
-    environment = os.environ | {"PYTHONPATH": str(ROOT), "PATH": str(folder), "CI": ci}
+    environment = os.environ | {"PYTHONPATH": str(ROOT), "PATH": str(folder), "CI": "true", "STRICT_TESTS": strict}
     how = {"capture_output": True, "text": True}
     return subprocess.run([*command, *options], cwd=folder, env=environment, check=False, **how).stdout
 
@@ -46,7 +46,7 @@ def test_each_reason_has_one_line_that_the_release_check_can_read(tmp_path, opti
     assert result_of("tree", 0, 1, printed).notes == [f"3 skipped: {NO_SERVER}", "2 skipped: browser: none was found"]
 
 
-def test_in_ci_a_missing_program_fails_the_test(tmp_path):
-    printed = run(tmp_path, ci="true")
+def test_in_strict_mode_a_missing_program_fails_the_test(tmp_path):
+    printed = run(tmp_path, strict="1")
     assert "2 skipped, 3 errors" in printed
     assert "ERROR test_some.py::test_other" in printed

@@ -67,7 +67,7 @@ def test_one_job_follows_the_readme_with_the_systems_python():
     steps = jobs_of(WORKFLOW.with_name("tests.yml"))["stock"]["steps"]
     install, *commands = (step["run"] for step in steps if "run" in step)
     assert install.partition("install -y -qq ")[2].split() == packages_of_the_readme()
-    assert commands == [f"env -u CI PATH=/usr/bin:/bin {command}" for command in COMMANDS]
+    assert commands == [f"env PATH=/usr/bin:/bin {command}" for command in COMMANDS]
 
 
 def test_an_archive_of_a_tag_knows_its_version(tmp_path):

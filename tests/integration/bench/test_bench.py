@@ -11,6 +11,7 @@ import time
 from statistics import median_high, median_low
 
 import pytest
+from tests.harness.skips import lacking
 from tests.harness.speed import took_less
 
 from tenure._bench import redis
@@ -151,8 +152,7 @@ def test_writes_of_many_callers_share_a_sync(findings):
 
 def test_redis_is_named_with_its_version_and_its_processor_time_is_measured(short_run, findings):
     if gone := redis.missing():
-        assert not os.environ.get("CI"), gone
-        pytest.skip(gone)
+        lacking(gone)
     found = {finding["name"]: finding for finding in findings}
     if "processor time of a Redis GET" not in found and "too busy now" in short_run[1].stdout:
         pytest.skip("the run left the comparison out")

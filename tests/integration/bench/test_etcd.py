@@ -10,6 +10,7 @@ import urllib.request
 
 import pytest
 from redis import Redis
+from tests.harness.skips import lacking
 from tests.harness.waiting import HANG_S
 
 from tenure._bench import etcd, etcd_clients, etcd_cluster, etcd_comparison, redis
@@ -35,8 +36,7 @@ esac
 def installed():
     programs = {name: shutil.which(name) for name in ("etcd", "wrk", "h2load", "redis-benchmark")}
     if gone := [name for name, path in programs.items() if path is None]:
-        assert not os.environ.get("CI"), gone
-        pytest.skip(f"not found: {gone}")
+        lacking(f"not found: {gone}")
     return programs
 
 

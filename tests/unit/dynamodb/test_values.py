@@ -176,12 +176,14 @@ def test_answers_without_anything_to_tell_are_empty(table):
 
 
 @pytest.mark.parametrize("opening", ["[", '{"a":', '{"M":{"a":', '{"L":['])
+@pytest.mark.usefixtures("gc_disabled")
 def test_json_that_is_nested_without_end_is_refused_at_once(table, opening):
     body = b'{"TableName":"things","Item":{"p":{"S":"k"},"a":' + opening.encode() * 200_000
     with refused("SerializationException"):
         table.raw("PutItem", body)
 
 
+@pytest.mark.usefixtures("gc_disabled")
 def test_a_deep_value_that_is_complete_is_refused(table):
     levels = 400
     body = (

@@ -130,12 +130,12 @@ WRITERS = pytest.mark.parametrize("write", [dumps, pickle.dumps], ids=["with lay
 
 @pytest.fixture
 def written(monkeypatch):
-    # The tests of wheels run without these libraries, since pydantic has no binary for every new Python.
-    libraries = {name: pytest.importorskip(name) for name in ("attrs", "pydantic")}
-
     def version(head, *lines):
+        # Wheels are tested without pydantic, which has no binary for some new versions of Python.
+        source = "\n    ".join([head, *lines])
+        libraries = {name: pytest.importorskip(name) for name in ("attrs", "pydantic") if name in source}
         namespace = {"__name__": __name__, "dataclasses": dataclasses, "Usage": Usage, **libraries}
-        exec(compile("\n    ".join([head, *lines]), "item", "exec", dont_inherit=True), namespace)
+        exec(compile(source, "item", "exec", dont_inherit=True), namespace)
         monkeypatch.setattr(sys.modules[__name__], "Item", namespace["Item"], raising=False)
         return namespace["Item"]
 
