@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure.config import refuse
 from tenure.errors import Refused
-from tenure.machine import Command
+from tenure.machine import Command, text_of
 from tenure.replicated._appendix import PROTOCOL
 from tenure.replicated._commands import declared_by, name_in
 from tenure.replicated._machine import CallForm, ReplicatedMachine
@@ -89,7 +89,7 @@ class SimulatedMachine:
         except Exception as error:
             if not isinstance(error, (Refused, *declared)):
                 raise
-            return canonical(("refused", type(error).__name__, str(error)))
+            return canonical(("refused", type(error).__name__, text_of(error)))
 
     def digest(self) -> bytes:
         return hashlib.sha256(canonical(vars(self._machine.owner))).digest()

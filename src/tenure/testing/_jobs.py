@@ -17,6 +17,7 @@ from tenure._api.schedules.timetables import date_of
 from tenure._process.hosts import loading_module
 from tenure._process.waiting import Flag
 from tenure.errors import InvalidArgument, Timeout
+from tenure.machine import text_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -111,7 +112,7 @@ class DrivenScheduler(Scheduler):
             result = finished(result, job.loop) if inspect.isawaitable(result) else result
         except BaseException as error:
             with contextlib.suppress(Timeout):  # do not mask the job's own error
-                self._write(job, replace(record, state="failed", error=f"{type(error).__name__}: {error}"))
+                self._write(job, replace(record, state="failed", error=f"{type(error).__name__}: {text_of(error)}"))
             raise
         self._write(job, replace(record, state="done"))
         return result

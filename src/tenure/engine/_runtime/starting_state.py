@@ -21,6 +21,7 @@ from tenure.engine._directory import closing_snapshots, initial_state_file
 from tenure.engine._runtime.object_machine import IncompleteState, ObjectMachine
 from tenure.engine._runtime.rollbacks import summary_of
 from tenure.errors import StorageError
+from tenure.machine import text_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -167,7 +168,7 @@ def refusing(what: str, remedy: str = "") -> Iterator[None]:
     except StorageError:
         raise
     except Exception as error:
-        raise refuse("state_machine", f"{what} {type(error).__name__}: {error}{remedy}") from error
+        raise refuse("state_machine", f"{what} {type(error).__name__}: {text_of(error)}{remedy}") from error
 
 
 def warn_of_reuse(machine: CheckedMachine, why: str) -> None:
