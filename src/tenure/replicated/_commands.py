@@ -25,6 +25,7 @@ MARK = "_tenure_command"  # the attribute that holds a command's declared except
 NEVER_DECLARED = (MemoryError, RecursionError)  # a member with more memory or stack might not raise these
 
 
+# Do not edit `command`, not even its docstring: stored fingerprints can include its code. See `PINNED_MODULES`.
 @overload
 def command(method: Method, *, raises: type[Exception] | Declared = ()) -> Method: ...
 @overload

@@ -16,6 +16,7 @@ Class = TypeVar("Class", bound=type)
 MARK = "__tenure_local__"  # the class attribute that holds the names passed to `@local`
 
 
+# Do not edit `local`, not even its docstring: stored fingerprints can include its code. See `PINNED_MODULES`.
 def local(*names: str) -> Callable[[Class], Class]:
     """Mark attributes of a class as not state, such as a connection, a list of listeners or a large constant.
 

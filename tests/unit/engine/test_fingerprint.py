@@ -138,9 +138,17 @@ class Shop:
     @command(raises=KeyError)
     def sell(self): raise SoldOut("nothing is left")
 """
+# A method call counts as a use of the imported function with the same name.
+NAMES_A_FUNCTION = """
+from {module} import {name}
+
+class Shop:
+    def sell(self): self.{name}()
+"""
 PROGRAMS = {
     **{name: SUBCLASS.format(base=name) for name in machine.__all__ if isinstance(getattr(machine, name), type)},
     "replicated": REPLICATED_CLASS,
+    **{name: NAMES_A_FUNCTION.format(module="tenure.replicated", name=name) for name in ("command", "local")},
 }
 # As release 0cf2017e computes them. They include code from `typing` and `dataclasses`, which any update of Python may
 # change. To move to another version of Python, compute them again with that release, and never with the current code.
@@ -152,6 +160,8 @@ RECORDED = {
     "SnapshotMachine": 0x9D088A04AAD1E513,
     "StateMachine": 0x63C8CE1AE58CBE81,
     "replicated": 0x6DC1FB2E3D8965F1,
+    "command": 0xBDA2D67DBE103FAA,
+    "local": 0x6FF8663640064140,
 }
 
 
@@ -161,3 +171,13 @@ def test_a_class_that_builds_on_ours_keeps_its_fingerprint_across_releases(monke
     monkeypatch.setitem(sys.modules, "shop_program", module := types.ModuleType("shop_program"))
     exec(PROGRAMS[name], vars(module))
     assert Reach(module.Shop(), lambda cls: local_names(cls, module.Shop)).fingerprint == RECORDED[name]
+
+
+@pytest.mark.parametrize("function", ["tenure.connect", "tenure.feed_of", "tenure.replicated.workload"])
+def test_editing_a_function_of_tenure_keeps_the_fingerprint(monkeypatch, function):
+    source, _, name = function.rpartition(".")
+    monkeypatch.setitem(sys.modules, "shop_program", module := types.ModuleType("shop_program"))
+    exec(NAMES_A_FUNCTION.format(module=source, name=name), vars(module))
+    before, code = Reach(module.Shop()).fingerprint, getattr(module, name).__code__
+    monkeypatch.setattr(getattr(module, name), "__code__", code.replace(co_consts=(*code.co_consts, "edited")))
+    assert Reach(module.Shop()).fingerprint == before
