@@ -47,7 +47,7 @@ class Application:
         """Create the application.
 
         Args:
-            store: the store that holds the tables.
+            store: the store that holds the tables. It must run its own member, without `shared=True`.
             keys: maps access key ids to secret keys. If given, requests must be signed with one of them. Otherwise,
                 signatures are not verified.
             region: the AWS region to use in ARNs.
