@@ -72,10 +72,14 @@ class Decoder:
         first = self.take(1)[0]
         if first == 0xC3:
             compressed, size = self.lengths(2)
-            return decompress(self.take(compressed), size)
+            return self.contents(size, compressed)
         if 0xC0 <= first <= 0xC2:
             return b"%d" % self.integer(1 << (first & 3))
-        return self.take(self._length(first))
+        return self.contents(self._length(first))
+
+    def contents(self, size: int, compressed_size: int | None = None) -> bytes:
+        """Read the `size` bytes of a string. If `compressed_size` is given, they are compressed by LZF."""
+        return self.take(size) if compressed_size is None else decompress(self.take(compressed_size), size)
 
     def strings(self, width: int = 1) -> list[bytes]:
         """Read a count, then that many groups of `width` strings."""
