@@ -270,6 +270,7 @@ def test_a_copied_directory_elects_no_leader_that_lacks_what_it_once_acknowledge
     cluster.addresses[twin] = {**cluster.addresses[copied], copied: f"127.0.0.1:{port}"}
     cluster.start(twin)
     assert "stop one of them" in told(cluster, twin, "copied")
+    assert "may have been given that id" in told(cluster, twin, "copied")
     assert read(cluster, copied, "k") == "new", "the other one does not notice"
     for id in (twin, copied, leader):
         cluster.kill(id)

@@ -31,9 +31,15 @@ def cluster_uuid(cluster_id: str | uuid.UUID | bytes) -> uuid.UUID:
     try:
         return uuid.UUID(cluster_id)
     except ValueError:
+        pass
+    try:
         identity = uuid.uuid5(NAMESPACE, cluster_id)
-        known_names[identity] = cluster_id
-        return identity
+    except UnicodeEncodeError:
+        raise InvalidArgument(
+            f"cluster: the name {cluster_id!a} is not valid UTF-8: write it in that encoding", field="cluster"
+        ) from None
+    known_names[identity] = cluster_id
+    return identity
 
 
 def called(identity: uuid.UUID) -> str:
