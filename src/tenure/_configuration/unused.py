@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from tenure._configuration import variables
 from tenure._configuration.doubts import report
 from tenure._configuration.variables import full_name, variable
-from tenure.engine._network.urls import MembersUrl
+from tenure.engine._network.urls import MembersUrl, without_password
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -53,9 +53,10 @@ def not_used(names: Iterable[str]) -> list[str]:
 
 def report_for_other_store(directory: str) -> None:
     """Warn about ignored variables when opening a directory other than the one in `TENURE_URL`."""
+    path = os.path.abspath(without_password(directory))  # noqa: PTH100
     report_ignored(
         not_used(("url", *OF_A_MEMBER)),
-        f"the program opens the directory {os.path.abspath(directory)}, which is not the one in TENURE_URL: "  # noqa: PTH100
+        f"the program opens the directory {path}, which is not the one in TENURE_URL: "
         "set TENURE_URL to that directory, or have the program open the value of TENURE_URL",
     )
 

@@ -149,7 +149,7 @@ def compare_leases(
     if plots is not None:
         pictures.write_delays(results, plots / "delays.png")
         pictures.write_timeline(results.timeline, plots / "timeline.png")
-        console.print(f"[dim]pictures:[/] {plots / 'delays.png'}, {plots / 'timeline.png'}")
+        show_labelled(console, "pictures", f"{plots / 'delays.png'}, {plots / 'timeline.png'}")
     if stale := results.timeline.stale_reads:
         leave(
             f"tenure: {len(stale):,} reads were stale, so leases are not safe on this machine: "
@@ -161,7 +161,7 @@ def compare_leases(
 
 def write_json(console: Console, findings: object, path: Path) -> None:
     path.write_text(json.dumps(findings, indent=2) + "\n")
-    console.print(f"[dim]findings:[/] {path}")
+    show_labelled(console, "findings", str(path))
 
 
 def prepare_folder(option: str, folder: Path) -> None:
@@ -220,9 +220,16 @@ def show(console: Console, report: Report, *, goals: bool) -> None:
     show_notes(console, report.skipped, report.seconds)
 
 
+def show_labelled(console: Console, label: str, text: str) -> None:
+    """Print a label and text, such as a path, that must not be interpreted as markup."""
+    from rich.text import Text
+
+    console.print(Text.assemble((f"{label}: ", "dim"), text))
+
+
 def show_notes(console: Console, skipped: Iterable[str], seconds: float) -> None:
     for note in skipped:
-        console.print(f"[dim]left out:[/] {note}")
+        show_labelled(console, "left out", note)
     console.print(f"[dim]Measured in {seconds:.0f} s. Other work on this machine can make the results worse.[/]")
 
 
@@ -266,7 +273,7 @@ def draw(console: Console, report: Report, into: Path, *, goals: bool) -> None:
 
     write_png(report.shapes, into / "latency.png")
     write_html(report.shapes, report.findings, into / "latency.html", goals=goals)
-    console.print(f"[dim]pictures:[/] {into / 'latency.png'}, {into / 'latency.html'}")
+    show_labelled(console, "pictures", f"{into / 'latency.png'}, {into / 'latency.html'}")
 
 
 def leave(message: str, code: int) -> NoReturn:

@@ -21,6 +21,7 @@ from tenure.engine._arguments import MemberArguments
 from tenure.engine._directory import members_file
 from tenure.engine._directory.machine_file import has_python_machine
 from tenure.engine._membership.changes import check_share
+from tenure.engine._network.urls import without_password
 from tenure.engine._opening import open_engine
 from tenure.errors import AddressUnavailable, DirectoryLocked, InvalidArgument, StorageError
 
@@ -101,8 +102,9 @@ def recorded(directory: Path) -> tuple[MemberArguments, int]:
     identity, roster = identity_of(directory), members_file.read(directory)
     if identity is None or roster is None:
         raise StorageError(
-            f"{directory} holds no store: specify the directory that the service passes to `tenure.open`",
-            path=str(directory),
+            f"{without_password(str(directory))} holds no store: "
+            "specify the directory that the service passes to `tenure.open`",
+            path=without_password(str(directory)),
         )
     check_share(directory, roster.share, None)
     if has_python_machine(directory):

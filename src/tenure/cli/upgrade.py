@@ -43,13 +43,14 @@ def upgrade(directories: tuple[str, ...], *, dry_run: bool) -> None:
 def convert(directory: str, *, dry_run: bool) -> Upgraded | None:
     """Convert one directory, showing a progress bar."""
     from rich.console import Console
+    from rich.markup import escape
     from rich.progress import Progress
 
     from tenure.engine._directory import first_store
 
     console = Console(stderr=True)
     with Progress(console=console, transient=True, disable=not console.is_terminal) as bar:
-        task = bar.add_task(f"converting {directory}", total=None)
+        task = bar.add_task(escape(f"converting {directory}"), total=None)
         return first_store.upgrade(
             directory,
             dry_run=dry_run,

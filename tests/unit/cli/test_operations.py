@@ -11,7 +11,7 @@ from tests.unit.admin.fake_members import FakeMembers
 
 from tenure.admin import AdminServer, MemberControl
 from tenure.cli.app import app
-from tenure.errors import LearnerBehind, OutcomeUnknown, WouldLoseQuorum
+from tenure.errors import LearnerBehind, NotLeader, OutcomeUnknown, WouldLoseQuorum
 
 TOKEN = "correct-horse-battery-staple"
 
@@ -110,7 +110,19 @@ def test_a_follower_that_cannot_redirect_names_the_leader(address, engine):
     engine.leader = 2
     done = tenure("members", "remove", "3", "--timeout", "0.3", "--admin", address)
     assert done.exit_code == 1
-    assert "not leader, leader is 2" in done.stderr
+    assert done.stderr.endswith("does not lead; ask member 2: pass its admin address with --admin\n")
+
+
+def test_leader_is_not_named_twice(address, engine):
+    engine.refusals = [NotLeader("this member is not the leader; ask member 2", leader=2)]
+    done = tenure("members", "remove", "3", "--timeout", "0.05", "--admin", address)
+    assert done.stderr == "tenure: this member is not the leader; ask member 2: pass its admin address with --admin\n"
+
+
+@pytest.mark.parametrize("peer", ["[fd00::1]:7101", "[2001:db8:a:b::1]:7101"])
+def test_ipv6_address_is_not_treated_as_markup_or_emoji(address, engine, peer):
+    engine.addresses[2] = peer
+    assert peer in tenure("members", "list", "--admin", address).stdout
 
 
 def test_an_address_without_a_server_exits_with_1():

@@ -1,0 +1,65 @@
+"""Finds the admin token for a command. The first of these sources that is set is used:
+
+1. the file named on the command line;
+2. `$TENURE_ADMIN_TOKEN`;
+3. the file named by `$TENURE_ADMIN_TOKEN_FILE`;
+4. the file named by `admin_token_file` in the settings file, if the command reads one.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from tenure._configuration.variables import admin_token_variable, full_name, variable
+from tenure._process.text_files import read_text
+from tenure.engine._network.password_files import token_in
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from pathlib import Path
+
+__all__ = ["find_token", "read_token", "token_to_send"]
+
+SETTING = "admin_token_file"
+
+
+def read_token(file: Path | None) -> str | None:
+    """Return the token from the first two sources, or None if neither is set."""
+    if file is None:
+        return admin_token_variable()
+    try:
+        return token_in(read_text(file), file)
+    except InvalidArgument as error:
+        raise click.BadParameter(str(error)) from None
+    except (OSError, UnicodeDecodeError) as error:
+        raise click.BadParameter(f"cannot read {file}: {error}", param_hint="--token-file") from None
+
+
+def find_token(file: Path | None, settings: Mapping[str, Any]) -> str | None:
+    """Return the token, or None if no source is set.
+
+    Raises:
+        InvalidArgument: the file named by the variable or the settings is unusable.
+    """
+    token, in_variable = read_token(file), variable(SETTING)
+    if token or (path := in_variable or settings.get(SETTING)) is None:
+        return token
+    from tenure.admin.server import check_token  # slow import
+
+    source = full_name(SETTING) if in_variable else SETTING
+    try:
+        return check_token(token_in(read_text(path), path))
+    except (InvalidArgument, OSError, TypeError, ValueError) as error:
+        raise InvalidArgument(f"{source}: cannot read a token from {path}: {error}", field=source) from None
+
+
+def token_to_send(file: Path | None, settings: Mapping[str, Any]) -> str | None:
+    """Like `find_token`, but only warn about an unusable file, since the request may not need a token."""
+    try:
+        return find_token(file, settings)
+    except InvalidArgument as error:
+        click.echo(f"tenure: warning: {error}; continuing without a token", err=True)
+        return None
