@@ -5,10 +5,12 @@ from __future__ import annotations
 import copy
 import os
 import re
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
 from tenure._postgresql import errors
+from tenure._process.streams import fill_standard_streams
 from tenure.config import refuse
 from tenure.engine._network.password_files import read_password
 from tenure.errors import CredentialsError, InvalidArgument, Unauthorized
@@ -25,11 +27,12 @@ except ImportError as error:
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
-__all__ = ["Address", "schema_of"]
+__all__ = ["FILES", "Address", "schema_of"]
 
 NAME = re.compile(r"[A-Za-z0-9_-]{1,56}")
 CONNECT_S = 3
 OLDEST_SERVER = 120000
+FILES = ("passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert")
 HOST_LISTS = ("host", "hostaddr", "port")
 TARGET, TARGET_VARIABLE = "target_session_attrs", "PGTARGETSESSIONATTRS"
 NOT_A_URL = (
@@ -76,6 +79,7 @@ class Address:
         )
         if password_file is not None and self.parameters is not None:
             self.parameters.pop("password", None)
+        self._files = absolute_files(self.parameters or {})
 
     def __str__(self) -> str:
         if (parameters := self.parameters) is None:
@@ -172,7 +176,7 @@ class Address:
                 parameters["password"] = read_password(self.password_file, "password_file")
             except CredentialsError as error:
                 raise errors.ServerError(str(error)) from None
-        parameters |= given
+        parameters |= {**given, **self._files}
         for name in HOST_LISTS:
             if len(values := given.get(name, "").split(",")) > 1:
                 first = self._first_host % len(values)
@@ -180,6 +184,7 @@ class Address:
         return parameters
 
     def _connect(self, parameters: dict[str, Any] | None) -> object:
+        fill_standard_streams()
         if parameters is not None:
             return psycopg.connect(**parameters)
         assert self._function is not None
@@ -197,6 +202,14 @@ class Address:
         if self._diagnosis is None or self._diagnosis[0] != text:
             self._diagnosis = (text, diagnose(text, parameters, CONNECT_S))
         return copy.copy(self._diagnosis[1])
+
+
+def absolute_files(parameters: Mapping[str, str]) -> dict[str, str]:
+    """Return the parameters that name files, as absolute paths. libpq reads these files for every connection."""
+    files = {name: str(Path(path).absolute()) for name in FILES if (path := parameters.get(name)) and path != "system"}
+    if ":" in files.get("sslkey", ""):  # libpq reads such a value as ENGINE:KEY
+        del files["sslkey"]
+    return files
 
 
 def parameters_of(url: str) -> dict[str, str]:

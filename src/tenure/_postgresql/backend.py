@@ -28,6 +28,7 @@ from tenure._process import ending
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
+from tenure._process.streams import fill_standard_streams
 from tenure._store.machine import KeyValueMachine
 from tenure._store.reads.copy_reads import CopyCell
 from tenure.config import check_seconds
@@ -90,6 +91,7 @@ class InstanceBackend(Backend):
 
     def _begin(self) -> Local:
         ending.prepare()
+        fill_standard_streams()
         machine = KeyValueMachine()
         instance = Instance(self._terms, machine)
         instances().add(instance)

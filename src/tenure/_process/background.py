@@ -35,6 +35,7 @@ from tenure._process.greenlets import start_like_the_host, unpatched
 from tenure._process.hosts import block_uwsgi_signals, may_keep_threads, unblock_signals
 from tenure._process.signals import is_from_signal_handler
 from tenure._process.stacks import stack_of
+from tenure._process.streams import fill_standard_streams
 from tenure._process.waiting import Notifier, new_lock, thread_id
 
 if TYPE_CHECKING:
@@ -138,6 +139,7 @@ class Background:
     def __init__(self) -> None:
         process = this_process()
         self.here = process.here
+        fill_standard_streams()
         self._heard, self._rung = (UnpatchedSocket(fileno=end.detach()) for end in socket.socketpair())
         for end in (self._heard, self._rung):
             end.setblocking(False)

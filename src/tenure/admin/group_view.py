@@ -147,7 +147,8 @@ class GroupView:
     def _tls(self) -> ssl.SSLContext | None:
         if not self._https:
             return None
-        config = getattr(self._report.coordinator.engine, "config", None)
+        engine = self._report.coordinator.engine
+        config = getattr(engine, "_absolute_config", None) or getattr(engine, "config", None)
         if config is not None and config.authority_file is not None:
             return client_tls(config.authority_file)  # read each time, since the file may be replaced
         self._system_tls = self._system_tls or ssl.create_default_context()

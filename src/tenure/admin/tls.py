@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import ssl
 import threading
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tenure.errors import CredentialsError
@@ -30,7 +31,7 @@ class ServerCertificate:
         Raises:
             CredentialsError: a file is unreadable or invalid.
         """
-        self._files = (certificate, key)
+        self._files = [str(Path(name).absolute()) for name in (certificate, key)]  # the working directory may change
         self._lock = threading.Lock()
         self._stamps = self._file_stamps()
         self._context = self._read()

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import copy
 import dataclasses
 import operator
 import os
 from collections.abc import Mapping
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, SupportsIndex
 
 from tenure.config import CREDENTIAL_FILES, Config
@@ -14,7 +16,7 @@ from tenure.engine._directory.cluster_name import UNNAMED, cluster_uuid
 if TYPE_CHECKING:
     import uuid
 
-__all__ = ["IDENTITY", "MemberArguments", "differences", "fields_of"]
+__all__ = ["IDENTITY", "MemberArguments", "differences", "fields_of", "with_absolute_files"]
 
 IDENTITY = {"cluster", "member_id"}  # these never change for a data directory
 
@@ -60,6 +62,15 @@ def differences(given: Mapping[str, Any], running: Mapping[str, Any]) -> dict[st
     """Return `{name: description}` for each given argument that differs from what the running member uses."""
     running = {"cluster": UNNAMED, "member_id": 1, "config": DEFAULT_SETTINGS, **running}
     return {name: text for name, value in given.items() if (text := difference(name, value, running.get(name)))}
+
+
+def with_absolute_files(config: Config) -> Config:
+    """Return a copy of `config` whose files can still be read after the working directory has changed."""
+    result = copy.copy(config)  # `dataclasses.replace` would repeat the warnings about unsafe settings
+    for name in CREDENTIAL_FILES:
+        if (path := getattr(config, name)) is not None:
+            object.__setattr__(result, name, str(Path(path).absolute()))
+    return result
 
 
 def plain_value(value: object) -> object:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
+from tenure._process.streams import fill_standard_streams
 from tenure._store.machine import KeyValueMachine
 from tenure.config import checked_config
 from tenure.engine._directory.cluster_name import UNNAMED
@@ -43,6 +44,7 @@ class Probe(contextlib.ExitStack):
         super().__init__()
         members = dict(given.members or {})
         self._others = members.keys() - {given.member_id or 1}
+        fill_standard_streams()
         with contextlib.ExitStack() as stack:
             logger.addFilter(is_not_about_probe)
             self._stranger = NativeEngine(

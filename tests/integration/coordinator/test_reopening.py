@@ -24,9 +24,9 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure._dev import file_faults
 from tenure.adapters.space import StoreSpace
-from tenure.engine import State
+from tenure.engine import State, _opening
 from tenure.engine._runtime import passing_failures
-from tenure.errors import Closed, MemberFailed, OutcomeUnknown, TenureError
+from tenure.errors import Closed, InvalidArgument, MemberFailed, OutcomeUnknown, TenureError
 
 SMALL = replace(STABLE, max_message_bytes=64 << 10, max_frame_bytes=1 << 20, segment_bytes=256 << 10)
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -191,6 +191,58 @@ def test_a_store_that_is_closed_meanwhile_stays_closed(tmp_path, by_engine, capl
     with pytest.raises(Closed):
         store.get("a")
     tenure.open(tmp_path, config=STABLE).close()  # the directory is free
+
+
+@pytest.mark.parametrize("part", ["engine", "coordinator"])
+def test_awaited_close_of_a_failed_member_prevents_reopening(tmp_path, part, caplog):
+    with tenure.open(tmp_path, config=STABLE) as store:
+        fail(store)
+        wait_until(lambda: "cannot reopen the member" in caplog.text)
+        asyncio.run(getattr(store, part).aio.close())
+        file_faults.clear()
+        wait_until(lambda: not is_reopening())
+        assert store.engine.state is State.CLOSED
+        tenure.open(tmp_path, config=STABLE).close()
+
+
+def test_close_during_reopening_also_closes_the_replacement(tmp_path, monkeypatch):
+    open_engine, has_closed = _opening.open_engine, threading.Event()
+
+    def open_and_close(*arguments):
+        replacement = open_engine(*arguments)
+        store.engine.close()
+        has_closed.set()
+        return replacement
+
+    with tenure.open(tmp_path, config=STABLE) as store:
+        monkeypatch.setattr(_opening, "open_engine", open_and_close)
+        fail(store)
+        file_faults.clear()
+        wait_until(lambda: has_closed.is_set() and not is_reopening())
+        assert store.engine.state is State.CLOSED
+        tenure.open(tmp_path, config=STABLE).close()
+
+
+def test_close_with_an_invalid_timeout_does_not_prevent_reopening(tmp_path, caplog):
+    with tenure.open(tmp_path, config=STABLE) as store:
+        fail(store)
+        wait_until(lambda: "cannot reopen the member" in caplog.text)
+        with pytest.raises(InvalidArgument):
+            store.engine.close(timeout="5")
+        assert store.engine.state is State.FAILED
+        file_faults.clear()
+        comes_back(store)
+
+
+def test_member_with_a_relative_secret_file_is_reopened_after_chdir(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("secret").touch(0o600)
+    Path("secret").write_text("s" * 64)
+    with tenure.open("data", config=replace(STABLE, secret_file="secret")) as store:
+        monkeypatch.chdir("data")
+        fail(store)
+        file_faults.clear()
+        comes_back(store)
 
 
 def test_a_failure_that_does_not_pass_is_left_alone(tmp_path, monkeypatch):

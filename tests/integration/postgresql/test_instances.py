@@ -329,6 +329,15 @@ def test_a_keeper_checks_the_certificate_against_a_relative_pgsslrootcert(own_si
             os.kill(keeper, signal.SIGTERM)  # or it would wait for further workers
 
 
+def test_relative_sslrootcert_is_found_when_reconnecting_after_chdir(own_site, tmp_path, monkeypatch):
+    serve_tls(server := own_site.server, tmp_path)
+    monkeypatch.chdir(tmp_path)
+    store = own_site.open(server.url.replace("sslmode=disable", "sslmode=verify-full&sslrootcert=authority.crt"))
+    monkeypatch.chdir("/")
+    own_site.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_ssl WHERE ssl")
+    assert store.increment("count", timeout=HANG_S) == 1
+
+
 @pytest.mark.parametrize("shared", [False, True])
 def test_tls_with_a_verified_name(own_site, tmp_path, monkeypatch, shared):
     serve_tls(server := own_site.server, tmp_path)

@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from tenure._postgresql.address import Address
+from tenure._postgresql.address import FILES, Address
 from tenure._postgresql.instance import Terms
 from tenure._shared.directory import SharedDirectory
 from tenure.config import refuse
@@ -22,7 +22,6 @@ __all__ = ["SECRETS", "CopyArguments", "RendezvousDirectory"]
 
 # Renamed to end in `_password`, because the values of such arguments are hidden in messages.
 SECRETS = {"password": "postgresql_password", "sslpassword": "key_password"}
-FILES = ("passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert")
 FILE_VARIABLES = {"PGSERVICEFILE", "PGSYSCONFDIR", *(f"PG{name.upper()}" for name in FILES)}
 NO_FUNCTION = (
     "a function cannot be passed to the process that holds the shared copy of the store: pass a URL, or open without "

@@ -69,7 +69,7 @@ def exchange(folder: Path, built: str, goes: Callable[[str], bool] = lambda _: T
     metadata = told(folder, built)
     if not (new / MOVED).exists():
         kept = folder / metadata["kept"]
-        kept.mkdir(exist_ok=True)
+        kept.mkdir(0o775, exist_ok=True)
         keep_owner(kept)
         move(folder, kept, goes, first=IDENTITY)
         (new / COMPLETE).rename(new / MOVED)
