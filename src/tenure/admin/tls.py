@@ -34,7 +34,7 @@ class ServerCertificate:
         self._files = [str(Path(name).absolute()) for name in (certificate, key)]  # the working directory may change
         self._lock = threading.Lock()
         self._stamps = self._file_stamps()
-        self._context = self._read()
+        self._context = self._read(certificate, key)
 
     def _file_stamps(self) -> list[tuple[int, int]]:
         try:
@@ -42,8 +42,7 @@ class ServerCertificate:
         except OSError:  # one of the files is being replaced
             return []
 
-    def _read(self) -> ssl.SSLContext:
-        certificate, key = self._files
+    def _read(self, certificate: str, key: str) -> ssl.SSLContext:
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
         load(certificate, lambda: context.load_cert_chain(certificate, key, password=""))
         return context
@@ -57,7 +56,7 @@ class ServerCertificate:
             stamps = self._file_stamps()
             if stamps != self._stamps:
                 try:
-                    self._context = self._read()
+                    self._context = self._read(*self._files)
                     self._stamps = stamps
                 except CredentialsError:  # the engine reads the same files and logs the error
                     pass
@@ -69,7 +68,7 @@ class ServerCertificate:
         def renew(connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
             connection.context = self.context()
 
-        context = self._read()
+        context = self._read(*self._files)
         context.sni_callback = renew
         return context
 

@@ -20,6 +20,7 @@ from tenure._process.streams import fill_standard_streams
 from tenure._store.machine import KeyValueMachine
 from tenure.config import checked_config
 from tenure.engine._directory.cluster_name import UNNAMED
+from tenure.engine._directory.members_file import make_parents
 from tenure.engine._membership.status import STRANGER
 from tenure.engine.native import NativeEngine
 
@@ -78,7 +79,8 @@ def temporary_directory(spare: str) -> tempfile.TemporaryDirectory[str]:
     try:
         return tempfile.TemporaryDirectory(prefix="tenure-probe-")
     except OSError:
-        Path(spare).mkdir(0o700, parents=True, exist_ok=True)
+        make_parents(spare)
+        Path(spare).mkdir(0o700, exist_ok=True)
         return tempfile.TemporaryDirectory(prefix="probe-", dir=spare)
 
 
