@@ -118,7 +118,7 @@ class Guard:
             if member.has_data():
                 return start()
             store = start()
-            Path(member.directory, TENTATIVE).touch()
+            Path(member.directory, TENTATIVE).touch(0o664)
             threading.Thread(target=self._watch, args=(member, store, probe), name="tenure-guard", daemon=True).start()
             stack.pop_all()
         return store
