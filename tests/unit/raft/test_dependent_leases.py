@@ -88,3 +88,14 @@ def test_all_of_them_are_withdrawn(others: int) -> None:
         one.extend(FAR, one.generation)
     node.step_down(NOW)
     assert not any(one.valid_at(NOW) for one in (lease, *more))
+
+
+def test_lease_added_during_a_leadership_transfer_is_withdrawn_immediately() -> None:
+    node, _ = leader(promise_ns=900 * MS)
+    node.step(Message("MsgAppResp", from_=2, to=1, term=node.term, index=node.last_index), NOW)
+    node.transfer(2, NOW)
+    lease = Lease()
+    assert lease.extend(FAR, lease.generation)
+    node.add_dependent(lease)
+    assert node.role == "StateLeader"
+    assert not lease.valid_at(NOW)

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from tenure._core.lease import Lease
+from tenure._dev.raft.changes import Change
 from tenure._dev.raft.node import HardState, Message, RawNode
 
 from .members import MS, NOW, append, elect, flush, member
@@ -209,6 +210,19 @@ def test_a_member_that_never_promised_need_not_wait() -> None:
     assert granted(member(promise_ns=D), NOW)
 
 
+@pytest.mark.parametrize(("release_term", "is_granted"), [(1, False), (2, True)])
+def test_release_from_an_earlier_term_does_not_end_the_wait_after_a_restart(
+    release_term: int, is_granted: bool
+) -> None:
+    assert granted(follower(), NOW, term=release_term + 1, release_term=release_term) == is_granted
+
+
+def test_vote_request_for_the_first_term_is_not_mistaken_for_a_release() -> None:
+    node = RawNode(1, voters=(1, 2, 3), hard_state=HardState(promise_bound_ns=D), now_ns=NOW)
+    assert not granted(node, NOW, term=1, index=0, log_term=0)
+    assert granted(node, LATER, term=1, index=0, log_term=0)
+
+
 # ---- the leader's side
 
 
@@ -341,3 +355,32 @@ def test_leases_off_means_no_stamp_no_promise_and_no_lease() -> None:
     acknowledge(node, 2)
     flush(node)
     assert lease.expiry_ns == 0
+
+
+def test_h15_leader_does_not_count_itself_in_the_half_of_a_joint_configuration_that_excludes_it() -> None:
+    node, lease = leader()
+    acknowledge(node, 2, promised_ns=0)
+    flush(node)
+    node.propose_conf_change([Change("r", 1), Change("v", 4)], NOW, transition="explicit")
+    flush(node)
+    acknowledge(node, 2)
+    flush(node)
+    assert (node.configuration.voters, node.configuration.outgoing) == ((2, 3, 4), (1, 2, 3))
+    assert not lease.valid_at(NOW)
+    acknowledge(node, 4)
+    assert lease.valid_at(NOW)
+
+
+@pytest.mark.parametrize(
+    ("peer_elapsed", "is_trusted"),
+    [(6000 * MS, True), (9000 * MS, False), (3000 * MS, False), (1 << 61, False), (-MS, True)],
+    ids=["same rate", "fast", "slow", "large enough to overflow", "rebooted"],
+)
+def test_h10_promise_is_ignored_if_the_peers_clock_runs_at_another_rate(peer_elapsed: int, is_trusted: bool) -> None:
+    node, lease = granted_lease()
+    acknowledge(node, 2, peer_clock_ns=STAMP)
+    acknowledge(node, 2, peer_clock_ns=0)  # a reply without a clock reading must not restart the comparison
+    later = NOW + 6000 * MS
+    acknowledge(node, 2, later, stamp_ns=later, peer_clock_ns=STAMP + peer_elapsed)
+    assert lease.valid_at(later) == is_trusted
+    assert node.rate_alarms == (0 if is_trusted else 1)
