@@ -64,6 +64,7 @@ cdef struct Lua:
     int (*open_math)(State* L) noexcept nogil
     int (*open_bit)(State* L) noexcept nogil
     # calls
+    int (*pcall)(State* L, int arguments, int results, int handler) noexcept nogil
     int (*cpcall)(State* L, Function function, void* data) noexcept nogil
     void (*call)(State* L, int arguments, int results) noexcept nogil
     int (*resume)(State* L, int arguments) noexcept nogil

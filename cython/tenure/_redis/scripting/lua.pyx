@@ -60,6 +60,7 @@ def open_library(path: str) -> None:
     take_symbol(library, b"luaopen_string", <void**>&found.open_string)
     take_symbol(library, b"luaopen_math", <void**>&found.open_math)
     take_symbol(library, b"luaopen_bit", <void**>&found.open_bit)
+    take_symbol(library, b"lua_pcall", <void**>&found.pcall)
     take_symbol(library, b"lua_cpcall", <void**>&found.cpcall)
     take_symbol(library, b"lua_call", <void**>&found.call)
     take_symbol(library, b"lua_resume", <void**>&found.resume)
