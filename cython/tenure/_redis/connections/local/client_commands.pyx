@@ -61,11 +61,7 @@ cdef bint set_library(Client* c, const Key* what, const Key* value) noexcept nog
 # -------------------------------------------------------------------------------------------------------------- one client
 
 cdef uint32_t subscriptions_to(const Client* c, uint32_t kind) noexcept nogil:
-    cdef uint32_t count = 0
-    cdef size_t i
-    for i in range(c.subscriptions.size):
-        count += c.subscriptions.data[i].kind == kind
-    return count
+    return c.subscriptions.by_kind[kind].size
 
 
 cdef bint put_client_flags(Vec[char]* out, const Client* c) noexcept nogil:

@@ -8,6 +8,8 @@
 #include <new>
 #include <set>
 #include <string>
+#include <string_view>
+#include <tuple>
 #include <unordered_map>
 #include <vector>
 
@@ -21,10 +23,35 @@ constexpr uint32_t LISTENING_KINDS = 3;
 struct Listeners {
     // The last kind holds tracked keys.
     std::unordered_map<std::string, std::vector<void*>> names[LISTENING_KINDS + 1];
+    // Each subscription, by its client, kind and name. The subscription owns the name's bytes.
+    std::map<std::tuple<uintptr_t, uint32_t, std::string_view>, void*> index;
 };
 
 inline Listeners* listeners_new() noexcept { return new (std::nothrow) Listeners; }
 inline void listeners_free(Listeners* l) noexcept { delete l; }
+
+inline auto index_key(const void* client, uint32_t kind, const char* name, size_t size) noexcept {
+    return std::make_tuple(reinterpret_cast<uintptr_t>(client), kind, std::string_view(name, size));
+}
+
+inline bool index_add(
+    Listeners* l, const void* client, uint32_t kind, const char* name, size_t size, void* subscription) noexcept {
+    try {
+        l->index.emplace(index_key(client, kind, name, size), subscription);
+        return true;
+    } catch (const std::bad_alloc&) {
+        return false;
+    }
+}
+
+inline void* index_find(const Listeners* l, const void* client, uint32_t kind, const char* name, size_t size) noexcept {
+    const auto found = l->index.find(index_key(client, kind, name, size));
+    return found == l->index.end() ? nullptr : found->second;
+}
+
+inline void index_remove(Listeners* l, const void* client, uint32_t kind, const char* name, size_t size) noexcept {
+    l->index.erase(index_key(client, kind, name, size));
+}
 
 inline bool listeners_add(Listeners* l, uint32_t kind, const char* name, size_t size, void* client) noexcept {
     try {

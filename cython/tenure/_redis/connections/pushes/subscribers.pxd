@@ -12,6 +12,10 @@ cdef extern from "tenure/_redis/connections/pushes/subscribers.hpp" namespace "t
     ctypedef void (*ForSubscribers)(void* context, const char* name, size_t size, uint64_t count) noexcept
     Listeners* listeners_new() noexcept
     void listeners_free(Listeners* listeners) noexcept
+    bint index_add(
+        Listeners* listeners, const void* client, uint32_t kind, const char* name, size_t size, void* subscription) noexcept
+    void* index_find(const Listeners* listeners, const void* client, uint32_t kind, const char* name, size_t size) noexcept
+    void index_remove(Listeners* listeners, const void* client, uint32_t kind, const char* name, size_t size) noexcept
     bint listeners_add(Listeners* listeners, uint32_t kind, const char* name, size_t size, void* client) noexcept
     void listeners_remove(Listeners* listeners, uint32_t kind, const char* name, size_t size, void* client) noexcept
     void listeners_each(
