@@ -7,8 +7,11 @@ from datetime import timedelta
 from unittest import mock
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 from tests.harness.waiting import HANG_S
 
+from tenure._store.reads.hash_slots import group_number
 from tenure.coordinator import Coordinator, ShardedCoordinator
 from tenure.coordinator.sharded import SLOTS, slot_of
 from tenure.engine.protocol import ProposalResult
@@ -100,3 +103,15 @@ def test_there_must_be_between_one_group_and_one_for_each_slot_without_duplicate
     for invalid in ([], groups, groups[:2] * 2):
         with pytest.raises(InvalidArgument, match="groups"):
             ShardedCoordinator(invalid)
+
+
+@given(st.binary() | st.text() | st.text("{}aé", max_size=40), st.just(SLOTS) | st.integers(1, SLOTS))
+def test_compiled_hash_agrees_with_slot_of(key, groups):
+    assert group_number(key, groups) == slot_of(key) * groups // SLOTS
+
+
+def test_keys_that_the_compiled_hash_does_not_accept_are_converted_or_refused(sharded):
+    assert sharded.group_of(bytearray(b"c")) is sharded.groups[1]
+    for key in (1, None, "\ud800"):
+        with pytest.raises(InvalidArgument, match="key"):
+            sharded.lease_read_for_key(key)
