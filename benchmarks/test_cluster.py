@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import os
 import time
+from itertools import islice
 
 import pytest
 
@@ -28,6 +29,8 @@ LIMIT_S = 30
 RATIO_ROUNDS = 101
 # Without a warm-up, a slow first call makes pytest-benchmark time single calls, and its own timer with them.
 READS = pytest.mark.benchmark(group="reads", warmup=True, warmup_iterations=200)
+LISTINGS = pytest.mark.benchmark(group="listings")
+LISTED = {b"listed/%04d" % number: VALUE for number in range(1000)}
 
 
 @contextlib.contextmanager
@@ -150,6 +153,49 @@ def test_get_of_lmdb(benchmark, tmp_path):
                 return transaction.get(KEY)
 
         assert benchmark(get) == VALUE
+
+
+@pytest.fixture
+def listed_store(leader):
+    store = leader.coordinator.kv
+    store.set_many(LISTED, timeout=LIMIT_S)
+    yield store
+    store.delete(*LISTED, timeout=LIMIT_S)
+
+
+@pytest.fixture
+def list_lmdb(tmp_path):
+    with pytest.importorskip("lmdb").open(str(tmp_path)) as database:
+        with database.begin(write=True) as transaction:
+            transaction.cursor().putmulti(LISTED.items())
+
+        def listing(limit, values):
+            with database.begin() as transaction:
+                cursor = transaction.cursor()
+                cursor.set_range(b"listed/")
+                return list(islice(cursor.iternext(values=values), limit))
+
+        yield listing
+
+
+@LISTINGS
+def test_50_items_on_the_leader(benchmark, listed_store):
+    assert benchmark(lambda: list(listed_store.items(b"listed/", limit=50))) == list(LISTED.items())[:50]
+
+
+@LISTINGS
+def test_50_items_of_lmdb(benchmark, list_lmdb):
+    assert benchmark(list_lmdb, 50, values=True) == list(LISTED.items())[:50]
+
+
+@LISTINGS
+def test_1000_keys_on_the_leader(benchmark, listed_store):
+    assert benchmark(lambda: list(listed_store.keys(b"listed/"))) == list(LISTED)
+
+
+@LISTINGS
+def test_1000_keys_of_lmdb(benchmark, list_lmdb):
+    assert benchmark(list_lmdb, None, values=False) == list(LISTED)
 
 
 @READS

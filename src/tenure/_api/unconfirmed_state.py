@@ -42,17 +42,23 @@ class UnconfirmedState:
         """Count the keys in a range. Raises `refusal` if any of them has an unconfirmed expiry."""
         more: bytes | None = first
         while more is not None:
-            more = self.page(more, end, database=database)[1]
+            more = self.page(more, end, database=database, values=False)[1]
         return self._state.count_live(first, end, database)
 
     def page(
-        self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
+        self,
+        first: bytes,
+        end: bytes | None,
+        backwards: bool = False,
+        most: int = 1000,
+        database: int = 0,
+        values: bool = True,
     ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
         """Return one page of a range's (key, value) pairs, and the next page's bound (None on the last page).
 
         Raises `refusal` if any of these keys has an unconfirmed expiry.
         """
-        pairs, more = self._state.page(first, end, backwards, most, database)
+        pairs, more = self._state.page(first, end, backwards, most, database, values)
         for key, _ in pairs:
             self._check(key)
         return pairs, more

@@ -95,7 +95,7 @@ def test_the_benchmark_of_classes_runs_beside_another_tenure(tmp_path):
 
 def test_the_microbenchmarks_run_without_timing(tmp_path):
     printed = run("-m", "pytest", FOLDER, "--benchmark-disable", "-p", "no:cacheprovider", cwd=tmp_path)
-    assert re.search(r"\b40 passed in\b", printed), printed
+    assert re.search(r"\b44 passed in\b", printed), printed
 
 
 def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):

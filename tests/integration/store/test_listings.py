@@ -1,0 +1,183 @@
+"""Listings return what a sorted dictionary would, and copy little more than they return."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import tracemalloc
+from itertools import islice
+from unittest import mock
+
+import pytest
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.store.awaited import Awaited
+from tests.integration.store.ways import WAYS, connection, plain_sandbox
+
+import tenure
+from tenure._api.checked_state import CheckedState
+from tenure._api.codec import encode
+from tenure._api.reads import PinningBackend
+from tenure._remote.backend import Remote
+from tenure.testing import Sandbox
+
+TAG = b"{a}"  # keeps a transaction in one group
+VALUE_BYTES = 2000
+
+
+def random_key(chance, prefix=None, length=5):
+    prefix = chance.choice([b"", TAG]) if prefix is None else prefix
+    return prefix + bytes(chance.choices(b"\0ab\xff", k=chance.randint(1, length)))
+
+
+def random_arguments(chance, prefix):
+    return {
+        "prefix": chance.choice([prefix, prefix, random_key(chance, prefix, 2)]),
+        "start": chance.choice([None, None, random_key(chance)]),
+        "stop": chance.choice([None, None, random_key(chance)]),
+        "reverse": chance.random() < 0.5,
+        "limit": chance.choice([None, 0, 1, 2, 31, 32, 33, 64, 65, chance.randrange(200), 1 << 40]),
+    }
+
+
+def check_listing(source, model, *, prefix, start, stop, reverse, limit):
+    keys = sorted(key for key in model if key.startswith(prefix))
+    pairs = [(key, model[key]) for key in keys if key >= (start or b"") and (stop is None or key < stop)]
+    listed = source.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit)
+    assert list(listed) == pairs[:: -1 if reverse else 1][:limit]
+    assert list(source.keys(prefix)) == keys
+
+
+def add_collection(store, key):
+    backend, command = store._groups.owner_of(key), (b"SADD", key, b"member")
+    if isinstance(backend, Remote):
+        backend.query(command, HANG_S)  # sent as a plain Redis command
+    else:
+        backend.send(encode(command), HANG_S)
+
+
+@pytest.fixture(params=WAYS)
+def any_store(request, tmp_path):
+    """A store, and a function that lets a few milliseconds pass on the store's clock without reading any key."""
+    if "sandbox" in request.param:
+        sandbox = plain_sandbox() if "plain" in request.param else Sandbox()
+        with sandbox.store as store:
+            yield store, lambda: sandbox.advance(0.01)
+        return
+    with WAYS[request.param].open(tmp_path / "data") as store:
+
+        def let_time_pass():
+            for backend in store._groups.backends:
+                until_ms = backend.date_ms() + 5
+                wait_until(lambda: backend.date_ms() > until_ms)  # noqa: B023
+
+        yield store, let_time_pass
+
+
+@pytest.mark.system(keep=2)
+def test_random_listings_agree_with_a_sorted_dictionary(any_store):
+    (store, let_time_pass), chance = any_store, random.Random(1)
+    model = {random_key(chance): chance.randbytes(chance.choice([0, 5, 5, 30_000])) for _ in range(300)}
+    for key, value in model.items():
+        store[key] = value
+    if not isinstance(store._groups.backends[0], PinningBackend):  # the pure-Python store has no collections
+        for _ in range(80):
+            add_collection(store, random_key(chance) + b"set")
+
+    def list_own_writes(transaction):
+        own = dict(model)
+        for _ in range(4):
+            doomed = sorted((key for key in own if key.startswith(TAG)), reverse=chance.random() < 0.5)
+            for key in doomed[: chance.choice([0, 1, 40])]:
+                transaction.delete(key)
+                del own[key]
+            for key in (random_key(chance, TAG) for _ in range(10)):
+                transaction[key] = own[key] = b"own"
+            check_listing(transaction, own, **random_arguments(chance, TAG))
+        raise RollbackError
+
+    with asyncio.Runner() as runner:
+        for source in [store, Awaited(store.aio, runner.get_loop()), None] * 15:
+            for key in (random_key(chance) for _ in range(2)):
+                store.set(key, b"expired", px=1)
+                model.pop(key, None)
+            let_time_pass()
+            if source is None:
+                with pytest.raises(RollbackError):
+                    store.run(list_own_writes)
+            else:
+                check_listing(source, model, **random_arguments(chance, b""))
+
+
+class RollbackError(Exception):
+    """Discards a transaction's writes."""
+
+
+@pytest.fixture(scope="module")
+def filled(tmp_path_factory):
+    with tenure.open(tmp_path_factory.mktemp("filled"), config=STABLE) as store:
+        store.set_many({b"small/%03d" % number: bytes(VALUE_BYTES) for number in range(500)})
+        store.set_many({b"large/%d" % number: bytes(1 << 20) for number in range(3)})
+        yield store
+
+
+@pytest.fixture(params=["blocking", "asyncio", "snapshot", "transaction"])
+def source(request, filled):
+    if request.param == "blocking":
+        yield filled
+    elif request.param == "asyncio":
+        with asyncio.Runner() as runner:
+            yield Awaited(filled.aio, runner.get_loop())
+    else:
+        with getattr(filled, request.param)() as view:
+            yield view
+
+
+def peak_bytes(function):
+    """Return the least of several measurements, because other threads' allocations count too."""
+    peaks = []
+    for _ in range(3):
+        tracemalloc.start()
+        try:
+            function()
+            peaks.append(tracemalloc.get_traced_memory()[1])
+        finally:
+            tracemalloc.stop()
+    return min(peaks)
+
+
+@pytest.mark.parametrize("limit", [1, 33, 50])
+def test_limited_listing_copies_only_what_it_returns(source, limit):
+    assert peak_bytes(lambda: list(source.items("small/", limit=limit))) < (1.2 * limit + 10) * VALUE_BYTES
+
+
+@pytest.mark.parametrize("limit", [None, 500])
+def test_abandoned_listing_copies_about_twice_what_was_taken(source, limit):
+    assert peak_bytes(lambda: list(islice(source.items("small/", limit=limit), 40))) < 90 * VALUE_BYTES
+
+
+def test_keys_copies_no_values(source):
+    assert peak_bytes(lambda: list(source.keys("large/"))) < 1 << 19
+
+
+def test_keys_uses_a_replaced_items_method(filled):
+    async def pairs(*arguments, **options):
+        yield b"replaced", b""
+
+    with filled.snapshot() as snapshot, asyncio.Runner() as runner:
+        for source in (filled, snapshot):
+            with mock.patch.object(type(source), "items", return_value=[(b"replaced", b"")]):
+                assert list(source.keys()) == [b"replaced"]
+        with mock.patch.object(type(filled.aio), "items", pairs):
+            assert list(Awaited(filled.aio, runner.get_loop()).keys()) == [b"replaced"]
+
+
+def test_limited_listing_over_a_connection_skips_collections_in_few_round_trips(tmp_path):
+    with connection(tmp_path) as store, asyncio.Runner() as runner:
+        for number in range(200):
+            add_collection(store, b"a%d" % number)
+        store.set_many({"b": b"1", "c": b"2"})
+        for source in (store, Awaited(store.aio, runner.get_loop())):
+            with mock.patch.object(CheckedState, "_page_of", autospec=True, side_effect=CheckedState._page_of) as pages:
+                assert list(source.items(limit=1)) == [(b"b", b"1")]
+            assert pages.call_count == 4
