@@ -17,6 +17,10 @@ ROOT = Path(__file__).parents[3]
 # The code that the host runs before it opens anything, and after it has started its servers.
 CHANGES = {
     "nothing": ("", ""),
+    "machine created with closed stderr": (
+        "os.close(2); from tenure.coordinator import KeyValueMachine; sys.machine = KeyValueMachine()",
+        "",
+    ),
     "decimal comma": ("", "import locale; locale.setlocale(locale.LC_ALL, 'de_DE')"),
     "closed stderr": ("os.close(2)", ""),
     "all streams closed": ("os.closerange(0, 3)", ""),

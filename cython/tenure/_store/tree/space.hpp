@@ -28,6 +28,11 @@ namespace tenure {
 // to this process. Returns null if the system refuses.
 inline char* space_map(std::size_t bytes, std::size_t align, bool shared, int* fd) noexcept {
     *fd = shared ? memfd_create("tenure-store", MFD_CLOEXEC | MFD_ALLOW_SEALING) : -1;
+    if (*fd >= 0 && *fd <= STDERR_FILENO) {  // a standard stream is closed, and stray output must not reach the store
+        const int moved = fcntl(*fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+        close(*fd);
+        *fd = moved;
+    }
     if (*fd >= 0 && ftruncate(*fd, static_cast<off_t>(bytes)) != 0) {
         close(*fd);
         *fd = -1;
