@@ -13,7 +13,7 @@ cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t co
     while i < count and not is_word(arguments[i], b"streams"):
         if is_word(arguments[i], b"block"):
             return True
-        i += 3 if is_word(arguments[i], b"group") else 1        # a group or a consumer may be named like an option
+        i += 3 if is_word(arguments[i], b"group") else 1        # a group or consumer may have the same name as an option
     return False
 
 

@@ -4,7 +4,7 @@
 # thread. Command functions do not know which. They find keys with `find_key`, make changes with effects through `changed`, and
 # reply with `reply_...`. A read-only command gives the same reply both ways.
 #
-# A refusal before the first change needs no rollback. So a command checks its arguments first, as Redis does, then reads, then
+# An error before the first change needs no rollback. So a command checks its arguments first, as Redis does, then reads, then
 # writes.
 #
 # Commands skip the keys and fields that have expired by the state's logged time. If an item has expired only by the current
@@ -58,16 +58,16 @@ cdef struct Command:
     const char* since           # the version of Redis that introduced the command
     const char* summary
     uint32_t flags
-    int32_t arity               # the argument count including the name; negative: the minimum
-    int32_t first_key           # the position of the first key among the arguments; 0: no keys
-    int32_t last_key            # negative: counted from the end
+    int32_t arity               # the argument count including the name; -N means at least N
+    int32_t first_key           # the position of the first key among the arguments; 0 if none
+    int32_t last_key            # counted from the end if negative
     int32_t key_step
     int32_t session             # for a connection command, its number in connections/state/types.pxd; else 0
     CommandGroup group
 
 cdef struct Call:
     const Command* command
-    const Key* arguments        # the name first
+    const Key* arguments        # the first is the command name
     uint32_t count
     Store* store                # null if the call is a read
     const char* base            # the base address of the state's space
@@ -77,13 +77,13 @@ cdef struct Call:
     int64_t now_ms              # the group's time
     Vec[char]* reply
     bint undecided              # a read cannot answer, and must run again as an atomic write
-    bint full                   # the store has no room, or the value is too large: the call's changes must be undone
-    bint lost                   # no memory for the reply
-    uint64_t ticket             # identifies a call that may block; 0: it may not
+    bint full                   # the store is full, or the value is too large: the call's changes must be undone
+    bint lost                   # out of memory while building the reply
+    uint64_t ticket             # identifies a call that may block; 0 if it must not block
     bint blocked                # the call has blocked, and has not replied
-    ReadLog* reads              # records the keys that the call finds; null: accesses are not recorded
-    uint32_t found              # keyspace hits of a read; those of a write are counted in the store
-    uint32_t absent             # keyspace misses, likewise
+    ReadLog* reads              # records the keys that the call finds; null if accesses are not recorded
+    uint32_t found              # keyspace hits of a read; a write's hits are counted in the store
+    uint32_t absent             # keyspace misses of a read
     bint undone                 # the call was aborted and its changes must be undone; the reply has the reason
     # If the caller sets `pausable`, a long atomic write may pause, and continues with `resume_atomic_write`. Until then, the
     # caller keeps the call and its reply, and evaluates nothing else in this store.
@@ -92,8 +92,8 @@ cdef struct Call:
     void* paused                # while paused: the state that `resume` needs
     Savepoint* before           # while paused: the savepoint to roll back to if the call is aborted
     Call* paused_call                # for a command with FLAG_WHILE_PAUSED: the paused call, or null
-    Key for_user                # for a script: the user whose permissions apply (users.pxd); empty: unrestricted
-    Share share                 # for a script: the share of the keys that the script may use
+    Key for_user                # for a script: the user whose permissions apply (users.pxd); empty if unrestricted
+    Share share                 # for a script: the hash slots that it may use
 
 
 # ---- key lookup
@@ -117,13 +117,13 @@ cdef Item* peek_key(Call* c, Key key) noexcept nogil
 cdef Item* find_key(Call* c, Key key) noexcept nogil
 # Like `find_key`, with a type check. If the key has another type, sets `refused` and replies WRONGTYPE.
 cdef Item* find_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil
-# Like `find_key` and `find_typed`, but a write command counts the hit or miss too. Use them for keys such as a source.
+# Like `find_key` and `find_typed`, but a write command counts the hit or miss too. Typically used for source keys.
 cdef Item* read_key(Call* c, Key key) noexcept nogil
 cdef Item* read_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil
 cdef Key string_of(Call* c, const Item* item) noexcept nogil       # the bytes of a string; empty for a null item
 cdef const char* type_name(uint32_t type) noexcept nogil           # the name that TYPE replies with
 # Copies the bytes of `keys` into `copies`, so that changes to the store do not affect them. The caller releases `copies`.
-# False without memory.
+# False if out of memory.
 cdef bint copy_keys(Vec[Key]* keys, Vec[char]* copies) noexcept nogil
 
 # ---- changes. Pass each change's result to `changed`. False means that the call is `full`, and the command must return.

@@ -1,6 +1,6 @@
-"""What every Redis command needs: the command table, its checks, and the helpers of a call.
+"""Shared infrastructure for Redis commands: the command table, validation and call helpers.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "call.pyx"               # finds keys, parses arguments and replies

@@ -9,7 +9,7 @@ cdef struct KeyPositions:
     uint32_t first
     uint32_t end
     uint32_t step
-    uint32_t besides            # the position of one more key, such as a destination; 0: none
+    uint32_t besides            # the position of one more key, such as a destination; 0 if none
 
 # Finds the keys of a request with a valid argument count. A request that the command would refuse has none.
 cdef KeyPositions keys_of(const Command* command, const Key* arguments, uint32_t count) noexcept nogil

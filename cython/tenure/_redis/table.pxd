@@ -21,7 +21,7 @@ cdef int declare_session(
     const char* name, int32_t session, int32_t arity, uint32_t flags, CommandGroup group, const char* since,
     const char* summary) except -1
 
-# Finds a request's command or subcommand, ignoring case. Null: there is none.
+# Finds a request's command or subcommand, ignoring case. Null if there is none.
 cdef const Command* command_of(const Key* arguments, uint32_t count) noexcept nogil
 cdef uint32_t commands_count() noexcept nogil
 cdef const Command* command_at(uint32_t i) noexcept nogil       # commands are sorted by name

@@ -8,7 +8,7 @@ from tenure._core.vec cimport Vec
 
 cdef enum:
     NAME_BYTES = 64
-    INDEX_SLOTS = 2048                # of the index; at most half of them are used
+    INDEX_SLOTS = 2048                # the size of the hash index, which is at most half full
 
 FLAG_NAMES = {
     FLAG_WRITE: "write", FLAG_READ: "readonly", FLAG_GROWS: "denyoom", FLAG_MANY: "many", FLAG_BLOCKING: "blocking",

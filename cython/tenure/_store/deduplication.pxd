@@ -2,34 +2,34 @@
 # docs/internals/design/0007-evaluation.md, and Ongaro's dissertation, section 6.3.
 #
 # Each client has a random id, its *session*, and numbers its requests. If a request changed something, the leader stores the
-# answer in the state, in the same atomic write. A resent copy gets the stored answer, at whichever member the copy arrives.
+# answer in the state, in the same atomic write. A retry gets the stored answer, whichever member receives it.
 #
-# A first copy that changed nothing leaves no record, so it needs no entry in the log. A *repetition* is a copy that is sent
-# while an earlier one has no outcome. A repetition is marked, and its answer is stored even if it changed nothing. The
-# reason is that the earlier copy may still arrive: a late deletion would remove a key that was created in between. So the
-# answer to a repetition is final for every copy. A sender has three duties:
+# A first attempt that changed nothing leaves no record, so it needs no log entry. A *retry* is a copy that is sent while
+# the outcome of an earlier one is unknown. A retry is flagged, and its answer is stored even if it changed nothing, because
+# the earlier copy may still arrive: a delayed deletion would remove a key that was created in between. The answer to a retry
+# is therefore final for every copy. A sender must:
 #
-#     it marks every repetition;
-#     it uses only the answer to its last copy;
-#     if the leader refuses to evaluate a repetition, the sender reports an unknown outcome, since a refusal is not stored.
+# - flag every retry;
+# - use only the answer to its last copy;
+# - report an unknown outcome if the leader refuses to evaluate a retry, since refusals are not stored.
 #
-# The mark is a *padded* `below` (see the format): its varint ends in a redundant zero byte. Builds that do not know the
-# mark read the same number.
+# A retry is flagged by *padding* the varint `below` with a redundant zero byte. Builds that predate the flag decode the
+# same number.
 #
-# The requests of one connection have an order. A retry that is evaluated after a later request of its connection would see
+# The requests of one connection are ordered. A retry that is evaluated after a later request of its connection would see
 # that request's effect: a pipeline's LRANGE would miss the list that its DEL has removed. So the numbers of such requests
-# name their connection (`number_in_lane`), and a repetition that was overtaken is refused. The answer to the first attempt is
-# lost, and its outcome unknown. Numbers without a connection have no order among each other.
+# include their connection (`number_in_lane`), and a retry that was overtaken is refused. The answer to the first attempt is
+# then lost, and its outcome is unknown. Numbers without a connection are unordered.
 #
-# Two processes may come to share a session, as clones of one process. Both then give the same number to different requests.
+# Two clones of one process may end up sharing a session. Both then give the same number to different requests.
 # The numbers of tenure's own clients (`number_for_client`) therefore end in a digest of the request, and the second request
 # is refused. Builds that do not check the digest see an ordinary number.
 #
-#     request    language u8 = 3, session u64, then numbers (tree/codec.pxd): number, below (padded in a repetition);
+#     request    language u8 = 3, session u64, then numbers (tree/codec.pxd): number, below (padded in a retry);
 #                a request in another language
-#     last word  language u8 = 3, session u64: the session has ended, and needs no answers (state/old_answers.pxd)
+#     close      language u8 = 3, session u64: the session has ended, and needs no answers (state/old_answers.pxd)
 #     state      in the group's own database: key "once" and the session;
-#                a hash: number u64 (highest byte first) -> answer (empty: it is not kept), `below` u64
+#                a hash: number u64 (big-endian) -> answer (empty if not stored), `below` u64
 #
 # `below` means that the session has the outcomes of all lower numbers, so their answers are dropped. The answer with the
 # highest number has the highest `below`. That `below` shows which requests are finished, and late copies of finished
@@ -100,9 +100,9 @@ cdef inline Blob* padded_new(const char* request, uint32_t size, uint32_t end) n
 
 
 cdef inline uint32_t offset_of_mark(const char* request, uint32_t size) noexcept nogil:
-    """Return the offset at which `put_padded` must add a zero byte to mark the request as resent (a repetition).
+    """Return the offset at which `put_padded` must add a zero byte to flag the request as a retry.
 
-    Returns 0 if the request has no deduplication header, or is marked already.
+    Returns 0 if the request has no deduplication header, or is already flagged.
     """
     cdef Reader r
     if size < HEAD_BYTES or request[0] != HEAD_NAME:
@@ -114,16 +114,13 @@ cdef inline uint32_t offset_of_mark(const char* request, uint32_t size) noexcept
 
 
 cdef inline Blob* dedup_repetition(Blob* request) noexcept nogil:
-    """Return a new reference to the request in the form for resending; null without memory.
-
-    A request with a deduplication header is marked as a repetition. Other requests stay as they are.
-    """
+    """Return a new reference to the request, flagged as a retry if it has a deduplication header. Null if out of memory."""
     cdef uint32_t end = offset_of_mark(request.bytes(), request.size)
     return padded_new(request.bytes(), request.size, end) if end else blob_retain(request)
 
 
 cdef inline uint32_t dedup_head(char* into, uint64_t session, uint64_t number, uint64_t below, bint repeated) noexcept nogil:
-    """Write a request's header to `into`, which has MAX_HEAD_BYTES. Returns the header's size, or 0 if it does not fit."""
+    """Write a request's header to `into`, a buffer of MAX_HEAD_BYTES. Returns its size, or 0 if it does not fit."""
     cdef Vec[char] out
     out.borrow(into, MAX_HEAD_BYTES)
     out.put_byte(HEAD_NAME)
@@ -136,7 +133,7 @@ cdef inline uint32_t dedup_head(char* into, uint64_t session, uint64_t number, u
 
 
 cdef inline Blob* dedup_join(const char* head, uint32_t size, Blob* request) noexcept nogil:
-    """Return a new blob of the header followed by the request. Null without memory, or if `size` is 0."""
+    """Return a new blob of the header followed by the request. Null if out of memory, or if `size` is 0."""
     cdef Vec[char] out
     cdef Blob* whole = blob_begin(&out, <size_t>request.size + size) if size else NULL
     if whole == NULL:

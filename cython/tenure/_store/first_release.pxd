@@ -1,7 +1,4 @@
 # Declares the base class that keeps the first release's `KeyValueMachine` methods working.
-#
-# The *group's time* is the clock that all members share. A *date* is that time as Unix time. A *dump* is the store's state as
-# bytes.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 

@@ -1,12 +1,8 @@
-"""What `KeyValueMachine` offered in the first release, for the programs that use it.
+"""Keeps the first release's `KeyValueMachine` API working for existing programs.
 
 The first release executed commands in `apply`, checked expiry against a time that the reader passed, and had a timestamp
 for each command. The store evaluates requests before they are logged, and keeps the group's time in its state, so these
-methods emulate that interface. They concern database 0: the first release had no other.
-
-The *group's time* is the clock that all members share, and a *date* is that time as Unix time. A *fence* is the read
-barrier that makes a read linearizable. A read returns UNDECIDED if only this member's clock says that a key has expired
-(views/reading.pxd). An *engine* is the Python object that runs a member, and owns the member's machine.
+methods emulate that interface. They use database 0, the only database of the first release.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -27,7 +23,7 @@ cdef enum:
 cdef class EarlierMachine(NativeMachine):
     """The base of `KeyValueMachine`, with the methods of the first release.
 
-    Any thread may read. `apply`, `lead`, `pend`, dumps and `load` need a machine that no engine runs.
+    Any thread may read. `apply`, `lead`, `pend`, dumps and `load` must not be used while an engine runs the machine.
     """
 
     cdef list held(self, list keys, object now_ms, uint32_t database=0):
@@ -59,7 +55,7 @@ cdef class EarlierMachine(NativeMachine):
         return self.get_many(keys, is_settled(basis, wall_ms), now_ms=wall_ms)
 
     def life(self, bytes key not None, bint settled=True, uint32_t database=0):
-        """The earlier name of `ttl_ms`."""
+        """The old name of `ttl_ms`."""
         return self.ttl_ms(key, settled, database)
 
     def read_life(self, bytes key not None, int basis, *, wall_ms: int | None = None):
@@ -71,7 +67,7 @@ cdef class EarlierMachine(NativeMachine):
 
     def find_expired(
             self, int64_t now_ms, *, uint32_t limit=100, int64_t cursor=0, uint32_t steps=10000) -> tuple[int, list[bytes]]:
-        """Return the next cursor (0: done), and some keys that have expired by `now_ms`.
+        """Return the next cursor (0 at the end), and some keys that have expired by `now_ms`.
 
         The group removes expired keys automatically.
         """
@@ -100,9 +96,9 @@ cdef class EarlierMachine(NativeMachine):
 
     @property
     def failed(self) -> bool:
-        """Always False: no entry stays half applied.
+        """Always False: an entry is never left partly applied.
 
-        A member whose memory runs out stops; see `engine.status().failure`.
+        A member that runs out of memory stops; see `engine.status().failure`.
         """
         return False
 
@@ -119,7 +115,7 @@ cdef class EarlierMachine(NativeMachine):
         return HostDriver(self, lent=True).propose(command) if command else b""
 
     def lead(self, uint64_t term) -> None:
-        """Tell the machine that its member leads."""
+        """Notify the machine that its member has become the leader."""
         self.check_ours()
         self.machine.evaluation.lead(self.machine.self, term, self.index)
 
@@ -173,7 +169,7 @@ cdef class EarlierMachine(NativeMachine):
     def load(self, pieces) -> None:
         """Replace the state by a dump, given in chunks.
 
-        An incomplete or damaged dump raises ValueError and changes nothing.
+        An incomplete or corrupt dump raises ValueError and changes nothing.
         """
         cdef void* load
         cdef int code = MACHINE_OK

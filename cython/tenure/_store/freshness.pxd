@@ -1,11 +1,8 @@
-"""How far a copy of a store may be behind the log that it follows. The copy's `Driver` writes, and any thread reads.
+"""Tracks how far a copy of a store may lag behind its log. Written by the copy's `Driver`; readable from any thread.
 
-A platform may freeze a process and stop its lease clock meanwhile. So each instant is kept by the wall clock as well, and
-readers go by the clock that shows more elapsed time. Each atomic field is valid by itself, so a reader may combine
+A platform may freeze a process and stop its lease clock too. So each instant is also recorded by the wall clock, and
+readers use whichever clock shows more elapsed time. Each atomic field is valid on its own, so a reader may combine
 fields from different updates.
-
-The *lease clock* is the monotonic clock that also counts during a suspend (_core/clock.hpp). A reader *pins* the newest
-state to keep that state from being freed (tree/versions.pxd).
 """
 
 from libc.math cimport INFINITY
@@ -19,13 +16,13 @@ cdef enum:
     MAX_PREFIXES = 64
 
 cdef struct Instant:
-    atomic[int64_t] lease_ns    # the instant by the lease clock; 0: the instant is not set
+    atomic[int64_t] lease_ns    # the time on the lease clock; 0 if not set
     atomic[int64_t] wall_ns
 
 cdef struct Freshness:
     # This struct is in the store's memory, so that other processes that map the store see it.
     Instant complete                    # readers see everything that was committed before this instant
-    # For each key prefix, the end of its lease: until then, no key with that prefix is written.
+    # The lease expiry of each key prefix. No key with that prefix is written before then.
     Instant leased[MAX_PREFIXES]
 
 
@@ -41,9 +38,9 @@ cdef inline double at_most_real_s(int64_t measured_ns) noexcept nogil:
 
 
 cdef inline double copy_age_s(const Freshness* f) noexcept nogil:
-    """Return by how many seconds this copy of the store may be behind the log; infinite if that is unknown.
+    """Return how many seconds this copy of the store may be behind the log; infinite if that is unknown.
 
-    The bound holds for any state that the caller pins (takes for reading) after this call.
+    The bound holds for any state that the caller pins after this call.
     """
     # acquire: pairs with the stores in `set_instant` (driver.pyx), so the state published before them is visible
     cdef int64_t lease_ns = f.complete.lease_ns.load(memory_order_acquire)

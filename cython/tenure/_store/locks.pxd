@@ -6,8 +6,8 @@
 #     answer     the token, 0 = the caller does not hold the lock; a padded 0 = the request was dismissed from the queue
 #     state      in the group's own database: key "lock" and the name; its value: token u64, holder; its TTL is the lock's.
 #                After a LOCK_TAKE with a note, the value continues: the group's time when it was taken u64, the note.
-#                Key "took" and the holder u64; its value: the token u64 that a repetition got, and 8 more bytes
-#                if the repetition was dismissed; this key expires after a day
+#                Key "took" and the holder u64; its value: the token u64 that a retry got, and 8 more bytes
+#                if the retry was dismissed; this key expires after a day
 #
 # A *holder* is a random number drawn for each attempt to take a lock. A *token* is the store's version (its count of atomic
 # writes) at which the lock was taken, so tokens only increase. A service that remembers the highest token can reject a holder
@@ -18,18 +18,18 @@
 #
 # A process that lets a lock expire has probably stalled. Each of its waiting requests would take the lock in turn, and
 # block it for another TTL. So the expiry *dismisses* the requests that have the same note as the expired lock: they are
-# removed from the queue. A request is dismissed only if its note ends with a newline, by which a client says that it will
-# ask again under a new holder. Clients up to release 01a181e4 would mistake a dismissal for a timeout.
+# removed from the queue. A request is dismissed only if its note ends with a newline, which signals that the client will
+# retry with a new holder. Clients up to release 01a181e4 would mistake a dismissal for a timeout.
 #
 # A client's lock requests have no deduplication number, because the holder identifies them. A client that repeats LOCK_TAKE
-# *pads* its last number: it encodes that number with a needless zero byte (deduplication.pxd). The answer is then stored, and
-# is final for that holder: a late copy takes nothing. Late copies of the other kinds can only renew or release a lock that
+# *pads* its last number: it encodes that number with a redundant zero byte (deduplication.pxd). The answer is then stored, and
+# is final for that holder: a late copy acquires nothing. Late copies of the other kinds can only renew or release a lock that
 # the same holder still has.
 #
 # A member *withdraws* a LOCK_TAKE whose connection has ended, by sending the same request with the kind LOCK_GIVE_BACK and
-# the last number padded. Earlier releases of tenure do not pad that number. Their withdrawals are recognised by a time to
-# wait above 0, which a client's own LOCK_GIVE_BACK never has. A withdrawal is ignored once a *repetition* (a repeated
-# LOCK_TAKE) was answered, since the client has come back on another connection and relies on that answer.
+# the last number padded. Earlier releases do not pad that number. Their withdrawals are recognised by a nonzero wait
+# timeout, which a client's own LOCK_GIVE_BACK never has. A withdrawal is ignored once a retried LOCK_TAKE has been answered,
+# since the client has reconnected and relies on that answer.
 
 from libc.stdint cimport uint32_t, uint64_t
 

@@ -1,9 +1,4 @@
-"""A store driven directly from Python, without a host. For tests, simulations and the conversion of old directories.
-
-A leader *evaluates* writes against the *head*, its newest and possibly uncommitted state. The resulting changes are
-*effects*, which go into a log entry (state/store.pxd). The *group's time* is the clock that all members share, and the
-*date* is that time as Unix time.
-"""
+"""A store driven directly from Python, without a host. For tests, simulations and the conversion of old directories."""
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -25,7 +20,7 @@ from tenure._store.tree.compiled cimport (
 
 
 class StoreFull(Exception):
-    """The store has no memory for a change."""
+    """The store does not have enough memory for a change."""
 
 
 cdef Key as_key(bytes data):
@@ -73,7 +68,7 @@ cdef class StoreDriver:
         store_lead(self.store, term, applied)
 
     def follow(self) -> None:
-        """Stop leading, and discard the uncommitted changes of the head, which is the leader's newest state."""
+        """Stop leading, and discard uncommitted changes."""
         store_follow(self.store)
 
     def agree(self, uint32_t kinds) -> None:

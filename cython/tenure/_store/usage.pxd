@@ -1,4 +1,4 @@
-# How much memory a store uses. Any thread may ask.
+# Reports a store's memory use. Thread-safe.
 
 from libc.stdint cimport uint64_t
 

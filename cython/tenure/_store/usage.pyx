@@ -1,4 +1,4 @@
-"""Reports a store's memory use and memory limit. Any thread may call these functions."""
+"""Reports a store's memory use and memory limit. Thread-safe."""
 
 from libc.stdint cimport int32_t, uint64_t
 

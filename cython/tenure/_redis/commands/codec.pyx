@@ -1,6 +1,6 @@
-"""Encodes Redis commands as requests and decodes their replies, for Python. Any thread that has the GIL.
+"""Encodes Redis commands as requests and decodes their replies, for Python. Thread-safe; requires the GIL.
 
-`encode` builds what a coordinator dispatches. `decode` returns Python objects, and raises `ReplyError` for an error
+`encode` builds the request that a coordinator dispatches. `decode` returns Python objects, and raises `ReplyError` for an error
 reply. Importing the folder's module registers the Redis language and all its commands with the store.
 """
 

@@ -1,4 +1,4 @@
-"""The parts of commands that collection types share: counting, removing, picking random elements, and parsing."""
+"""Helpers shared by the collection commands: counting, removing, picking random elements, and parsing."""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free

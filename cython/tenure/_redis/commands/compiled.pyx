@@ -1,15 +1,15 @@
 """The Redis commands that read or change the store. Importing this module adds them to the command table.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
-include "bits.pyx"                   # GETBIT, SETBIT, BITCOUNT and their relatives
+include "bits.pyx"                   # GETBIT, SETBIT, BITCOUNT and related commands
 include "bitfields.pyx"              # BITFIELD
 include "blocking.pyx"               # blocking pops and moves
 include "request.pyx"                # builds and evaluates requests
 include "codec.pyx"                  # requests and replies for Python
 include "live_fields.pyx"            # the fields of a hash that have not expired
-include "collections.pyx"            # what the collection types share
+include "collections.pyx"            # helpers shared by the collection types
 include "distinct_members.pyx"       # a table of distinct members
 include "expiry.pyx"                 # options that set a TTL
 include "field_expiry.pyx"           # TTLs of hash fields
@@ -27,7 +27,7 @@ include "keys.pyx"                   # keys of any type
 include "many_sets.pyx"              # gathers the members of many sets
 include "own_clients.pyx"            # the TENURE.* commands
 include "pubsub.pyx"                 # PUBLISH and SPUBLISH
-include "repetition.pyx"             # how the forwarder repeats a command
+include "repetition.pyx"             # how the forwarder retries a command
 include "scans.pyx"                  # KEYS, RANDOMKEY and the SCAN family
 include "sets.pyx"                   # sets
 include "sorted_combinations.pyx"    # ZUNION, ZINTER and ZDIFF

@@ -10,7 +10,7 @@ from tenure._store.tree.compiled cimport Key
 
 cdef struct Distinct:
     Vec[Key] members            # indexed by number; the keys point to the caller's bytes
-    # the hash in the upper 32 bits, the number plus 1 in the lower; 0: free. At most half are taken.
+    # Each slot has the hash in its upper 32 bits and the number plus 1 in the lower, or is 0 if free. At most half are used.
     Vec[uint64_t] slots
     uint64_t seed
     uint64_t factor

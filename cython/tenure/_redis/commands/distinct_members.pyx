@@ -53,7 +53,7 @@ cdef bint double_slots(Distinct* d) noexcept nogil:
 
 
 cdef int64_t distinct_number(Distinct* d, Key member) noexcept nogil:
-    """Returns the member's number. A new member is added with the next number. Returns -1 without memory."""
+    """Returns the member's number. A new member is added with the next number. Returns -1 if out of memory."""
     cdef uint64_t hash = member_hash(d, member)
     cdef uint32_t number
     cdef size_t at

@@ -299,7 +299,7 @@ cdef bint read_value(Reading* r, Restoring* t) noexcept nogil:
 
 
 cdef bint read_all(Call* c, Key value, bint applies) noexcept nogil:
-    """Validate the value, and with `applies` store it. Returns False if the value is damaged or the store is full."""
+    """Validate the value, and with `applies` store it. Returns False if the value is corrupt or the store is full."""
     cdef Restoring t
     cdef Reading r
     cdef bint done
@@ -319,8 +319,8 @@ cdef struct RestoreOptions:
     bint replaces
     bint absolute               # ABSTTL
     int64_t ttl_ms
-    int64_t idle_s              # IDLETIME; -1: not given
-    int64_t frequency           # FREQ; -1: not given
+    int64_t idle_s              # IDLETIME; -1 if not given
+    int64_t frequency           # FREQ; -1 if not given
 
 
 cdef bint take_use(Call* c, Key argument, int64_t most, const char* invalid, int64_t* value) noexcept nogil:
@@ -369,7 +369,7 @@ cdef inline bint is_timed_hash(Value kind) noexcept nogil:
 
 
 cdef bint is_readable(Key payload) noexcept nogil:
-    """Whether the checksum is right and the type byte is understood. Redis and Valkey number their newer types differently."""
+    """Whether the checksum is valid and the type byte is understood. Redis and Valkey number their newer types differently."""
     cdef int version = payload_version(payload)
     if version < 0 or payload.size == FOOT_BYTES:
         return False

@@ -52,5 +52,5 @@ cdef bint expire_at(Call* c, Key key, int64_t end_ms) noexcept nogil:
     if end_ms <= c.now_ms:
         return changed(c, drop_key(&c.store.head, c.database, key))
     if changed(c, set_end(&c.store.head, c.database, key, end_ms)):
-        announce(c, NOTIFY_GENERIC, b"expire", c.database, key)     # also if the expiry is unchanged
+        announce(c, NOTIFY_GENERIC, b"expire", c.database, key)     # even if the expiry is unchanged
     return not c.full

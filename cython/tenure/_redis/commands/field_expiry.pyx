@@ -32,7 +32,7 @@ cdef enum Condition:
     IF_OLD_FIELDS = 32
 
 cdef struct Request:
-    uint32_t first              # the position of the first field; 0: FIELDS has not been parsed yet
+    uint32_t first              # the position of the first field; 0 until FIELDS is parsed
     uint32_t count
     uint32_t conditions
     bint has_ttl_option
@@ -179,7 +179,7 @@ cdef inline bint is_allowed(Call* c, const Request* r) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- fields
 
 cdef inline bint names_hash(Call* c) noexcept nogil:
-    """Whether the key is a hash or does not exist. False means WRONGTYPE was replied, or the call is `full`."""
+    """Whether the key is a hash or does not exist. Returns False after a WRONGTYPE reply, or if the call is `full`."""
     cdef bint refused
     find_typed(c, c.arguments[1], TYPE_HASH, &refused)
     return not refused and not c.full
@@ -209,7 +209,7 @@ cdef void announce_ends(Call* c, int64_t end_ms) noexcept nogil:
     if end_ms <= c.now_ms:
         announce_changes(c, b"hdel")
     else:
-        announce(c, NOTIFY_HASH, b"hexpire", c.database, c.arguments[1])     # also if the expiry is unchanged
+        announce(c, NOTIFY_HASH, b"hexpire", c.database, c.arguments[1])     # even if the expiry is unchanged
 
 
 cdef inline bint is_met(const Request* r, int64_t old_ms) noexcept nogil:

@@ -126,7 +126,7 @@ cdef bint drop_library(Call* c, Key name) noexcept nogil:
         if not same(function_of(&element).library, name):
             walk_next(&walk)
             continue
-        dropped = lower(element.key, text)      # a copy: the tree changes under the walk
+        dropped = lower(element.key, text)      # copy the key, because the tree changes during iteration
         if not changed(c, drop_element(&c.store.head, OWN_DATABASE, FUNCTIONS, dropped)):
             return False
         item = key_find(c.base, c.root, OWN_DATABASE, FUNCTIONS)

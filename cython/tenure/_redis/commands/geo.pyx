@@ -182,7 +182,7 @@ cdef enum Order:
     ANY_ORDER, NEAREST, FARTHEST
 
 cdef struct Search:
-    Item* item                  # null: the key does not exist
+    Item* item                  # null if the key does not exist
     Point middle
     double metres               # metres per unit
     double radius               # in metres; negative for a box
@@ -196,8 +196,8 @@ cdef struct Search:
     bint scores
     Order order
     bint any                    # ANY: stop at the first matches
-    int64_t limit               # 0: none
-    Key target                  # the destination key; null bytes: reply instead of storing
+    int64_t limit               # 0 if none
+    Key target                  # the destination key; if its bytes are null, the result is sent as the reply
     bint stores_distances
 
 

@@ -137,7 +137,7 @@ cdef void set_event_flags(Call* c) noexcept nogil:
 
 
 cdef void evictable(Call* c) noexcept nogil:
-    """TENURE.EVICTABLE database [YES | NO | DEFAULT]. A cache sends it each time that it starts."""
+    """TENURE.EVICTABLE database [YES | NO | DEFAULT]. A cache sends it on every start."""
     cdef int64_t database
     cdef CacheMark mark = MARK_BY_DEFAULT
     if c.count == 3 and is_word(c.arguments[2], b"yes"):

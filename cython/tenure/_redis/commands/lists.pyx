@@ -340,7 +340,7 @@ cdef void ltrim(Call* c) noexcept nogil:
         elif not drop_ranked(c, <uint64_t>(begin + count), length - <uint64_t>(begin + count)) or not drop_ranked(
                 c, 0, <uint64_t>begin):
             return
-        announce(c, NOTIFY_LIST, b"ltrim", c.database, c.arguments[1])      # also if nothing was removed
+        announce(c, NOTIFY_LIST, b"ltrim", c.database, c.arguments[1])      # even if nothing was removed
         if peek_key(c, c.arguments[1]) == NULL:
             announce(c, NOTIFY_GENERIC, b"del", c.database, c.arguments[1])
     reply_ok(c)
@@ -388,7 +388,7 @@ cdef void position_at(Call* c, const Item* item, int64_t index, Position* into) 
 cdef void find_window(Call* c, const Item* item, int64_t index, Window* window) noexcept nogil:
     """Find the neighbours of `index` to renumber, by doubling a window until its new positions are short enough.
 
-    Each doubling lowers the size limit. So the more elements are renumbered, the longer it takes until they are again.
+    Each doubling lowers the size limit, so larger windows need renumbering less often.
     """
     cdef int64_t radius = 1, max_size = RENUMBERED_BYTES
     cdef Position first
@@ -473,7 +473,7 @@ cdef void linsert(Call* c) noexcept nogil:
 
 
 cdef inline int64_t magnitude(int64_t number) noexcept nogil:
-    """The absolute value. That of INT64_MIN does not fit, and no list is long enough to show the difference."""
+    """Return the absolute value, clamped to INT64_MAX. No list is long enough for the clamping to matter."""
     return number if number >= 0 else -max(number, -INT64_MAX)
 
 

@@ -127,8 +127,8 @@ cdef bint has_lower_name(Element a, Element b) noexcept nogil:
 
 
 cdef Vec[Element] list_live_fields(Call* c, const LiveFields* live) noexcept nogil:
-    """Returns all live fields, sorted by name. The caller releases the vector. Without memory it is empty, and the call
-    is `lost`.
+    """Returns all live fields, sorted by name. The caller releases the vector. If out of memory, the vector is empty and
+    `c.lost` is set.
     """
     cdef Vec[Element] fields
     cdef Element element

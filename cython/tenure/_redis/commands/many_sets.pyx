@@ -35,7 +35,7 @@ cdef void drop_repeated_sets(Vec[Item*]* sets) noexcept nogil:
 
 
 cdef bint gather_members(Call* c, Vec[Item*]* sets, Vec[Key]* members) noexcept nogil:
-    """Fills `members` with the sorted union. The members point into the sets. Returns False without memory."""
+    """Fills `members` with the sorted union. The members point into the sets. Returns False if out of memory."""
     cdef const Item* item
     cdef bint enough = True
     cdef Distinct distinct
@@ -59,7 +59,7 @@ cdef bint gather_members(Call* c, Vec[Item*]* sets, Vec[Key]* members) noexcept 
 
 
 cdef bint prepare_subtracted(Call* c, Subtracted* s, Item** sets, size_t count) noexcept nogil:
-    """Fills `s` from all operands of a difference, including the first. Returns False without memory; otherwise the
+    """Fills `s` from all operands of a difference, including the first. Returns False if out of memory; otherwise the
     caller releases `s`.
 
     With many sets, gather those that are smaller than the first. A larger set costs less to search than to gather.

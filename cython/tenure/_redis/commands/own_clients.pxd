@@ -1,4 +1,4 @@
-# A member's services for a `tenure.connect` client: retrying its requests, and releasing a lock that was granted after the
+# Server-side support for a `tenure.connect` client: retrying its requests, and releasing a lock that was granted after the
 # client disconnected. Loop thread only, unless noted.
 
 from tenure._core.blob cimport Blob
@@ -12,7 +12,7 @@ cdef enum:
 # Appends a change to the reply: version, number, key and value. Returns False and appends nothing if the key has changed
 # again; that later change is reported instead.
 cdef bint reply_change(Call* c, const KeyChange* one) noexcept nogil
-# Builds the request that releases the lock which `request` waits for; null if there is none, or no memory. Any thread.
+# Builds a request to release the lock that `request` waits for; null if there is none or out of memory. Thread-safe.
 cdef Blob* withdrawal_new(Blob* request) noexcept nogil
-# Sends a request from `withdrawal_new` to the leader, and takes over the caller's reference to it.
+# Sends a request from `withdrawal_new` to the leader, and takes ownership of the caller's reference to it.
 cdef void withdraw(Forwarder* f, Blob* withdrawal) noexcept nogil

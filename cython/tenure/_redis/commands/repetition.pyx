@@ -17,7 +17,7 @@ cdef enum:
     TIMEOUT_BYTES = 32
 
 cdef struct Argument:
-    const char* begin           # the argument's length prefix in the request; null: there is no such argument
+    const char* begin           # the argument's length prefix in the request; null if there is no such argument
     Key value
 
 
@@ -77,7 +77,7 @@ cdef Blob* with_shorter_lock_wait(Blob* command, Argument request, uint64_t wait
 
 
 cdef Argument block_option(Reader* r) noexcept nogil:
-    """The value of BLOCK in XREAD or XREADGROUP. A group or a consumer may be named like an option."""
+    """The value of BLOCK in XREAD or XREADGROUP. A group or consumer may have the same name as an option."""
     cdef Argument found = Argument(NULL, Key(NULL, 0))
     cdef Key word = take_bytes(r)
     while not r.bad and not is_word(word, b"streams"):

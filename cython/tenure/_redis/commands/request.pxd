@@ -17,11 +17,11 @@ from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
 from tenure._store.tree.compiled cimport Key
 
-# Encodes a command as a request. Returns null without memory.
+# Encodes a command as a request. Returns null if out of memory.
 cdef Blob* request_new(int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
 cdef Blob* watch_new(uint32_t database, const Key* keys, uint32_t count) noexcept nogil
 
-# These two append a part to a transaction's buffer. They return False without memory.
+# These two append a part to a transaction's buffer. They return False if out of memory.
 cdef bint put_reply_part(Vec[char]* out, const char* reply, size_t size) noexcept nogil
 cdef bint put_command_part(Vec[char]* out, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
 cdef Blob* transaction_new(

@@ -81,7 +81,7 @@ cdef Blob* watch_new(uint32_t database, const Key* keys, uint32_t count) noexcep
 # ------------------------------------------------------------------------------------------------------- transactions
 
 cdef bint put_watched(Vec[char]* out, uint32_t database, Key key, uint64_t version) noexcept nogil:
-    """Appends a watched key to a transaction's buffer. False without memory."""
+    """Appends a watched key to a transaction's buffer. False if out of memory."""
     if not out.reserve(out.size + key.size + 3 * NUMBER_BYTES):
         return False
     put_number(out, database)
@@ -143,7 +143,7 @@ cdef struct Arguments:
 cdef struct Running:
     # The state of a request in progress.
     Call c
-    Arguments arguments         # of the current command
+    Arguments arguments         # the current command's arguments
     bint is_transaction
     Reader r                    # for a transaction: the remaining parts
     uint64_t left               # for a transaction: the number of remaining parts
@@ -233,7 +233,7 @@ cdef void arguments_release(Arguments* arguments) noexcept nogil:
 
 
 cdef bint keep_running(Store* store, const Running* running) noexcept nogil:
-    """Save the paused request for `resume_request`. Without memory, abort its command and return False."""
+    """Save the paused request for `resume_request`. If out of memory, abort its command and return False."""
     cdef Running* kept = <Running*>malloc(sizeof(Running))
     if kept == NULL:
         resume_atomic_write(<Call*>&running.c, True)
@@ -283,7 +283,7 @@ cdef int evaluate_command(
     return end_command(&running)
 
 
-# ------------------------------------------------------------------------------------------------ ... a transaction
+# ------------------------------------------------------------------------------------------ evaluating transactions
 
 cdef uint64_t watched_version(Store* store, uint32_t database, Key key, bint* ok) noexcept nogil:
     """A number that changes when the key changes or one of its fields expires. `store_key` sets `ok`."""
@@ -292,7 +292,7 @@ cdef uint64_t watched_version(Store* store, uint32_t database, Key key, bint* ok
         return 0
     cdef const Item* ends = field_ends_find(store.versions.base, &store.versions.head, database, key)
     cdef uint64_t version = max(item.birth, swap_version(store.versions.base, &store.versions.head, database))
-    # The odd factor keeps the sum away from all versions that the key may get later.
+    # The large odd multiplier keeps the sum from colliding with a later version of the key.
     return version + expired_fields_count(store.versions.base, ends, store.head.now_ms) * 0x9E3779B97F4A7C15ULL
 
 
@@ -401,7 +401,7 @@ cdef int that_travels(const Store* store, int code, Vec[char]* answer) noexcept 
     return code
 
 
-# -------------------------------------------------------------------------------------------------- ... that is paused
+# ----------------------------------------------------------------------------------------------------- paused requests
 
 cdef int resume_request(Store* store, Vec[char]* answer, bint give_up) noexcept nogil:
     cdef Running* running = <Running*>store.paused
@@ -479,7 +479,7 @@ cdef int tell_versions(Store* store, Reader* r, int64_t now_ms, Vec[char]* answe
         key = take_bytes(r)
         if r.bad or database >= OWN_DATABASE:
             return EVALUATION_MALFORMED
-        collect_fields_of(store, <uint32_t>database, key)       # or their later removal would abort EXEC
+        collect_fields_of(store, <uint32_t>database, key)       # otherwise, removing the expired fields later would abort EXEC
         version = watched_version(store, <uint32_t>database, key, &fits)
         if not fits or not put_watched(answer, <uint32_t>database, key, version):
             return EVALUATION_NO_MEMORY

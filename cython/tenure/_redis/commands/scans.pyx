@@ -33,9 +33,9 @@ cdef struct Scan:
     Key pattern
     bint any_name               # the pattern is absent or `*`
     Key prefix                  # the common prefix of all matches
-    Key type                    # TYPE; null bytes: any type
+    Key type                    # TYPE; `bytes` is null for any type
     bint no_values
-    const Item* field_ends      # the TTLs of a hash's fields; null: no element has a TTL
+    const Item* field_ends      # the TTLs of a hash's fields; null if no element has a TTL
 
 
 cdef bint take_pattern(Call* c, Scan* s, Key pattern) noexcept nogil:

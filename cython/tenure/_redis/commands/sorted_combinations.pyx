@@ -26,7 +26,7 @@ cdef enum Aggregate:
     SUM, LEAST, GREATEST
 
 cdef struct Source:
-    Item* item                  # null: an empty set
+    Item* item                  # null for an empty set
     double weight
     uint64_t size
     uint32_t order              # its index among the source keys
@@ -190,7 +190,7 @@ cdef bint prepare_difference(Call* c, const Sources* s, Subtracted* others) noex
 
 
 cdef bint unite(Call* c, const Sources* s, Vec[Scored]* found) noexcept nogil:
-    """Fill `found` with the union. False without memory."""
+    """Fill `found` with the union. False if out of memory."""
     cdef int64_t number = 0
     cdef Distinct distinct
     cdef Element element

@@ -69,7 +69,7 @@ cdef enum Outcome:
 
 
 cdef Outcome add_member(Call* c, const ZaddOptions* how, Key member, double* score) noexcept nogil:
-    """`score` is the requested score on entry, and the member's score on return."""
+    """Add or update a member. `score` is the requested score on entry, and the member's score on return."""
     cdef bint refused
     cdef Element element
     cdef Item* item = sorted_set_of(c, &refused)

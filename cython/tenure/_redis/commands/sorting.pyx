@@ -21,7 +21,7 @@ from tenure._store.tree.compiled cimport Item, Key, key_compare
 
 cdef struct Sorted:
     Key element
-    Key weight                  # the value to sort by; null bytes: there is none
+    Key weight                  # the value to sort by; `bytes` is null if there is none
     double number
 
 cdef extern from "<algorithm>" namespace "std" nogil:
@@ -32,10 +32,10 @@ cdef struct SortOptions:
     bint backward
     bint as_text                # ALPHA
     bint as_it_is               # BY a pattern without `*`: do not sort
-    Key by                      # the pattern of BY; null bytes: sort by the elements themselves
-    Key target                  # the key of STORE; null bytes: reply instead of storing
+    Key by                      # the BY pattern; if `bytes` is null, sort by the elements themselves
+    Key target                  # the STORE key; if its bytes are null, the result is sent as the reply
     int64_t offset
-    int64_t limit               # below 0: none
+    int64_t limit               # negative if there is no limit
     Vec[Key] get
 
 

@@ -1,4 +1,4 @@
-"""XINFO. The fields about Redis's radix tree describe the tree that holds the stream here."""
+"""XINFO. The radix-tree fields report on the stream's B+tree instead."""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
@@ -105,7 +105,7 @@ cdef void consumers(Call* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- STREAM
 
 cdef void reply_pending_info(Call* c, const Stream* s, const Group* group, RecordKey prefix, int64_t limit) noexcept nogil:
-    """Reply with the pending entries of a group or of one consumer, as `prefix` selects. A group's also name their consumer."""
+    """Reply with the pending entries of a consumer, or of a group (with consumer names), as selected by `prefix`."""
     cdef bint named = prefix.bytes[0] == PENDING_RECORD
     cdef uint64_t count = min(records_count(s, &prefix), <uint64_t>limit)
     cdef Element element, name

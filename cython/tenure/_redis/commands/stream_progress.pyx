@@ -39,7 +39,7 @@ cdef int64_t entries_up_to(const Stream* s, Id id) noexcept nogil:
 
 
 cdef void count_read(const Stream* s, Group* group, Id id) noexcept nogil:
-    """Call when the group gets its next entry, `id`."""
+    """Update the group's entries-read counter when its next entry, `id`, is delivered."""
     if group.read >= 0 and not deleted_behind(s, id):
         group.read += 1
     elif s.head.added:

@@ -27,9 +27,9 @@ cdef struct XreadOptions:
     bint forgets                # NOACK
     bint waits                  # BLOCK
     int64_t timeout_ms
-    Key group                   # bytes null: not given
+    Key group                   # `bytes` is null if not given
     Key consumer
-    uint64_t limit              # COUNT: the most entries from each stream
+    uint64_t limit              # COUNT: the maximum number of entries from each stream
     uint32_t keys               # the position of the first key
     uint32_t streams
 

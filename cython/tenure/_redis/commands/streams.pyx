@@ -301,7 +301,7 @@ cdef void xdel(Call* c) noexcept nogil:
 cdef struct XsetidOptions:
     Id last
     Id deleted
-    int64_t added               # negative: unchanged
+    int64_t added               # negative to leave it unchanged
 
 
 cdef bint take_xsetid_options(Call* c, XsetidOptions* to) noexcept nogil:

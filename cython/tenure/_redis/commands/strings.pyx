@@ -36,7 +36,7 @@ cdef void get(Call* c) noexcept nogil:
 cdef struct SetOptions:
     bint nx
     bint xx
-    uint32_t equal_at           # IFEQ: the position of the argument that the value must equal; 0: none
+    uint32_t equal_at           # IFEQ: the position of the argument that the value must equal; 0 if none
     bint get
     bint keep                   # KEEPTTL
     bint persist

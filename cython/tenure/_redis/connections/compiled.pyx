@@ -1,11 +1,11 @@
 """The Redis front end: its listener, clients and threads.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "dispatch.pyx"    # checks a request, and chooses where it runs
 include "clients.pyx"     # the sockets and buffers of one thread
-include "stops.pyx"       # what clients may finish when the member stops
+include "stops.pyx"       # graceful shutdown
 include "threads.pyx"     # the I/O threads
-include "front.pyx"       # the listener, and the order of a pass
+include "front.pyx"       # the listener and the main loop's callbacks
 include "edge.pyx"        # the front end for Python

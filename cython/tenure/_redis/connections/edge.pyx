@@ -56,11 +56,10 @@ cdef class RedisFrontEnd(FrontEnd):
 
     Args:
         listen: the (numeric address, port) to listen on.
-        reached: (host, port) where clients reach it; other members report it to clients that look for the leader. None:
-            `listen`.
-        password: the password that clients must give; None: no password.
+        reached: the (host, port) that other members advertise to clients looking for the leader. Defaults to `listen`.
+        password: the password that clients must give, if any.
         name: the cluster's name, for Sentinel clients.
-        tls: the server's certificate; None: no TLS.
+        tls: the server's certificate, or None to disable TLS.
         share: (group, number of groups, first map) for a member of one of several groups; see `cluster.pxd`.
         other_groups: the machines of the host's other groups, whose keys INFO counts.
         limits: see `DEFAULTS`.
@@ -132,16 +131,16 @@ cdef class RedisFrontEnd(FrontEnd):
 
     @property
     def identity(self) -> int:
-        """With several groups, the random id of this member's cluster; 0: it has joined none yet."""
+        """With several groups, the random id of this member's cluster; 0 until it has joined one."""
         return 0 if self.front == NULL else self.front.orders.identity.load(memory_order_relaxed)   # relaxed: it is polled
 
     def set_obstacle(self, bytes text not None) -> None:
-        """Set the one-line reason that INFO gives for why this member knows no leader. An empty text clears it."""
+        """Set the one-line reason that INFO gives for this member having no leader. An empty string clears it."""
         if self.front != NULL:
             self.front.orders.set_obstacle(text, len(text))
 
     def set_map(self, bytes encoded not None) -> None:
-        """Replace the map of all groups, which `cluster.pxd` describes. Any thread, once a host has opened this object."""
+        """Replace the map of all groups, which `cluster.pxd` describes. Thread-safe once a host has opened this object."""
         cdef Blob* map = blob_new(encoded, len(encoded))
         if map == NULL:
             raise MemoryError("cannot allocate memory for the group map")
@@ -165,7 +164,7 @@ cdef class RedisFrontEnd(FrontEnd):
         return found
 
     def threads(self) -> list:
-        """The load of each I/O thread; empty without any."""
+        """The load of each I/O thread; empty if there are none."""
         cdef FrontCounts counts
         cdef uint32_t i
         cdef list found = []

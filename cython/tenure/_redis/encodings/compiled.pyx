@@ -1,6 +1,6 @@
 """Encodings of values in the store, in dumps and in replies.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "geohash.pyx"           # geohashes and distances

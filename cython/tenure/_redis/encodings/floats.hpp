@@ -31,7 +31,7 @@ inline int encode_long_double(long double value, char* into) {
     return n;
 }
 
-// Returns the length of the sum in `into`; 0: an operand is not a number; -1: the sum is not finite. An empty `a` is 0.
+// Writes the sum to `into` and returns its length; 0 for a non-numeric operand, -1 for a non-finite sum. An empty `a` is 0.
 inline int add_floats(const char* a, std::size_t a_size, const char* b, std::size_t b_size, char* into) {
     long double x = 0, y;
     if ((a_size != 0 && !read_float(a, a_size, &x)) || !read_float(b, b_size, &y)) return 0;

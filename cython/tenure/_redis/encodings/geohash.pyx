@@ -82,7 +82,7 @@ cdef double latitude_distance(double a, double b) noexcept nogil:
 
 
 cdef double distance_between(Point a, Point b) noexcept nogil:
-    """By the haversine formula."""
+    """Compute the distance with the haversine formula."""
     cdef double up = sin((radians(b.latitude) - radians(a.latitude)) / 2)
     cdef double aside = sin((radians(b.longitude) - radians(a.longitude)) / 2)
     return 2 * RADIUS * asin(sqrt(up * up + cos(radians(a.latitude)) * cos(radians(b.latitude)) * aside * aside))

@@ -36,5 +36,5 @@ cdef uint64_t hyperloglog_estimate(const uint8_t* registers) noexcept nogil
 cdef uint32_t register_of(Key thing, uint8_t* rank) noexcept nogil
 # Packs four registers into their three bytes of the dense encoding. These bytes belong at SKETCH_HEAD + 3 * group.
 cdef void hyperloglog_group(const uint8_t* registers, uint32_t group, char* into) noexcept nogil
-# Encodes the registers as a string: sparse if that is short enough, otherwise dense. Returns False without memory.
+# Encodes the registers as a string: sparse if that is short enough, otherwise dense. Returns False if out of memory.
 cdef bint hyperloglog_write(const uint8_t* registers, Vec[char]* into) noexcept nogil

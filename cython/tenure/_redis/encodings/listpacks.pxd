@@ -1,4 +1,4 @@
-# Redis's listpack: short strings and numbers one after the other.
+# Redis's listpack: a packed sequence of short strings and numbers.
 #
 #     listpack   size u32, count u16, elements, FF
 #     element    0nnnnnnn; 10llllll bytes; 110nnnnn n8; 1110llll l8 bytes; F0 l32 bytes; F1 n16; F2 n24; F3 n32; F4 n64
@@ -14,6 +14,6 @@ cdef struct ListpackItem:
     char text[24]               # the integer as text, filled in by `listpack_bytes`
 
 cdef void listpack_begin(Reading* r, Key bytes) noexcept nogil
-cdef bint listpack_next(Reading* r, ListpackItem* item) noexcept nogil  # False at the end, or if the listpack is damaged
+cdef bint listpack_next(Reading* r, ListpackItem* item) noexcept nogil  # False at the end, or if the listpack is corrupt
 cdef int64_t listpack_number(Reading* r) noexcept nogil                 # the next element, which must be a number
 cdef Key listpack_bytes(ListpackItem* item) noexcept nogil              # valid until the item is moved

@@ -76,7 +76,7 @@ cdef Key listpack_bytes(ListpackItem* item) noexcept nogil:
 
 
 def elements_of(bytes listpack not None) -> list[bytes]:
-    """All elements, with numbers as text. Raises ValueError if the listpack is damaged."""
+    """All elements, with numbers as text. Raises ValueError if the listpack is corrupt."""
     cdef Key whole, element
     cdef ListpackItem item
     cdef Reading r

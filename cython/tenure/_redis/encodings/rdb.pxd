@@ -1,6 +1,6 @@
 # The primitives of RDB, the format in which Redis dumps values.
 #
-#     length     00nnnnnn; 01nnnnnn n8; 80 n32; 81 n64, the highest byte first
+#     length     00nnnnnn; 01nnnnnn n8; 80 n32; 81 n64, big-endian
 #     string     length, bytes; or C0 n8, C1 n16, C2 n32: the number, as text; or C3, packed length, length, packed (LZF)
 #
 # A reader never reads past the end of its input. On malformed input, it sets `bad`.
@@ -26,7 +26,7 @@ cdef enum Value:
     VALUE_SET_PACKED = 20
     VALUE_STREAM_3 = 21         # the last type that Redis and Valkey share
     VALUE_VALKEY_TIMED_HASH = 22    # Redis used the number only in release candidates
-    VALUE_TIMED_HASH = 24       # with TTLs of fields
+    VALUE_TIMED_HASH = 24       # a hash with field TTLs
     VALUE_TIMED_HASH_PACKED = 25
     VALUE_STREAM_4 = 26
     VALUE_STREAM_5 = 27
@@ -47,14 +47,14 @@ cdef struct Reading:
 
 cdef struct Writing:
     Vec[char] bytes
-    bint lost                   # no memory
+    bint lost                   # an allocation failed
 
 cdef void reading_begin(Reading* r, Key bytes) noexcept nogil
 cdef void reading_release(Reading* r) noexcept nogil
 cdef const uint8_t* read_bytes(Reading* r, uint64_t size) noexcept nogil     # null if fewer bytes are left
 cdef uint64_t read_length(Reading* r) noexcept nogil
-cdef uint64_t read_little(Reading* r, uint32_t bytes) noexcept nogil         # the lowest byte first
-cdef Key read_string(Reading* r) noexcept nogil             # valid until the reading is released
+cdef uint64_t read_little(Reading* r, uint32_t bytes) noexcept nogil         # little-endian
+cdef Key read_string(Reading* r) noexcept nogil             # valid until `reading_release`
 
 cdef void write_bytes(Writing* w, const void* bytes, uint64_t size) noexcept nogil
 cdef void write_length(Writing* w, uint64_t length) noexcept nogil

@@ -109,7 +109,7 @@ cdef char* allocate(Reading* r, uint64_t size) noexcept nogil:
 cdef bint unpack(const uint8_t* at, const uint8_t* end, char* into, uint64_t size) noexcept nogil:
     """Decompress LZF, which consists of literal runs and back references.
 
-    Returns False if the input is damaged or does not yield exactly `size` bytes.
+    Returns False if the input is corrupt or does not yield exactly `size` bytes.
     """
     cdef uint64_t done = 0, count, back
     cdef uint8_t code
@@ -219,7 +219,7 @@ def crc64(bytes data not None, uint64_t previous=0) -> int:
 
 
 def decompress(bytes data not None, uint64_t size) -> bytes:
-    """The `size` bytes that LZF compressed to `data`. Raises ValueError if it is damaged."""
+    """Decompress the LZF `data` into `size` bytes. Raises ValueError if it is corrupt."""
     cdef const uint8_t* begin = data
     cdef bytearray result
     if size <= 88 * <uint64_t>len(data):       # three compressed bytes yield at most 264

@@ -175,7 +175,7 @@ cdef bint read_entry(
     if count < 0 or not take_items(node, own, <uint64_t>count):
         node.bad = True
         return True
-    listpack_number(node)       # the entry's element count, which serves only to read backwards
+    listpack_number(node)       # the entry's element count, needed only for reading backwards
     if node.bad or flags & DELETED or not applies:
         return True
     for i in range(own.size):   # `own` no longer grows, so pointers into its items stay valid
@@ -294,7 +294,7 @@ cdef bint read_group(Reading* r, Stream* s, Value kind, bint applies) noexcept n
 
 
 cdef void skip_producers(Reading* r) noexcept nogil:
-    """Skip what XADD IDMP remembers: two settings, the recent messages of each producer, and two counters."""
+    """Skip the XADD IDMP state: two settings, the recent messages of each producer, and two counters."""
     cdef uint64_t producers, messages
     read_length(r)
     read_length(r)

@@ -1,4 +1,4 @@
-"""Issues scan cursors, remembers recent ones, and finds the key of a cursor that is not remembered."""
+"""Issues scan cursors, caches recent ones, and searches for the key of an uncached cursor."""
 
 from tenure._store.tree.compiled cimport (
     cursor_back, cursor_item, cursor_next, cursor_seek, cursor_select, item_key, key_compare, tree_count, tree_rank,

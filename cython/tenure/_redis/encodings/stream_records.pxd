@@ -109,7 +109,7 @@ cdef void records_seek(const Stream* s, const RecordKey* key, Walk* w) noexcept 
 cdef bint record_at(const Walk* w, const RecordKey* prefix, Element* element) noexcept nogil
 cdef uint64_t entries_count(const Stream* s) noexcept nogil
 cdef uint64_t entries_between(const Stream* s, Id first, Id last) noexcept nogil
-cdef bint entry_at_end(const Stream* s, bint last, Element* element) noexcept nogil     # False: there is no entry
+cdef bint entry_at_end(const Stream* s, bint last, Element* element) noexcept nogil     # False if there is no entry
 cdef bint group_find(const Stream* s, Key name, Group* group) noexcept nogil
 cdef bint consumer_find(const Stream* s, const Group* group, Key name, Consumer* consumer) noexcept nogil
 cdef bint pending_find(const Stream* s, uint64_t group, Id id, Pending* pending) noexcept nogil

@@ -119,7 +119,7 @@ if _path is not None:
     try:
         open_library(_path)
     except ImportError:
-        pass    # this lupa lacks the API or is built for another Python; scripts fail with the `missing_library_hint` error
+        pass    # this lupa lacks the API or was built for another Python; scripts then fail with `missing_library_hint`
 
 
 cdef void put_function(State* L, const char* name, Function function) noexcept nogil:

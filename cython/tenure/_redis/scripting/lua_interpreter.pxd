@@ -89,7 +89,7 @@ cdef struct Interpreter:
     Vec[Key] arguments          # the arguments of `inner`
     Vec[char] numbers           # the text of the arguments that were Lua numbers
     Vec[char] reply
-    Vec[char] text              # scratch
+    Vec[char] text              # a scratch buffer
     int32_t function            # registry reference to the script, or to the library table that holds `function_name`
     Key function_name           # in lower case; valid only until the function starts; empty for EVAL
     Vec[char] name              # the script's name in error messages
@@ -103,7 +103,7 @@ cdef struct Interpreter:
     bint allow_full
     bint was_full               # the store was full when the script began
     bint wrote
-    bint failed                 # `text` is the error
+    bint failed                 # the script failed, and `text` holds the error
     Outcome outcome
     bint pausing                # the coroutine was suspended because the host needs its thread
     bint stopping               # the script must end but cannot yield, so the hook raises errors until it can
@@ -113,7 +113,7 @@ cdef struct Interpreter:
     int64_t held_from_ns        # the thread's CPU time when `is_held` began to count, or 0
     uintptr_t stack_at          # the C stack address at which Lua was entered; see `descend`
     uint32_t steps              # work done by long-running functions since the last clock check
-    #  the library that is being loaded
+    # ---- the library that is being loaded
     bint loading
     Vec[char]* functions        # receives the functions that the library registers; may be null
 

@@ -1,9 +1,9 @@
 """Implements the `cmsgpack` library for Lua scripts.
 
-A whole number is written as an integer. A table whose keys are exactly 1 to n is an array, also when it is empty.
+A whole number is written as an integer. A table whose keys are exactly 1 to n is an array, even when it is empty.
 Tables nested more than 16 deep are written as nil. All Lua strings are written with MessagePack's str type.
 
-MessagePack is written and read as by lua-cmsgpack 0.4.
+The encoding matches lua-cmsgpack 0.4.
 """
 
 from libc.math cimport NAN, isinf, isnan

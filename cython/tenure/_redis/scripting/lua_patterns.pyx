@@ -1,4 +1,4 @@
-"""string.find, match, gmatch and gsub for scripts, as Lua 5.1 has them, but within limits of time.
+"""Lua 5.1's string.find, match, gmatch and gsub, with a time limit.
 
 Lua's own matcher backtracks and cannot be interrupted, so a pattern of thirty bytes can run for years. This one checks
 the clock.
@@ -31,7 +31,7 @@ cdef extern from "<string.h>" nogil:
 
 cdef enum:
     MAX_CAPTURES = 32
-    MAX_MATCH_DEPTH = 200            # of the matcher's recursion
+    MAX_MATCH_DEPTH = 200            # the matcher's recursion limit
     MAX_GSUB_BYTES = 64 << 20       # maximum size of gsub's result
     OPEN = -1                   # special values of `Capture.size`
     POSITION_CAPTURE = -2
@@ -82,7 +82,7 @@ cdef bint is_of_class(int letter, int kind) noexcept nogil:
 
 
 cdef const char* behind_item(Match* m, const char* p) noexcept nogil:
-    """The position after one item, without its repetition."""
+    """The position after one item, excluding its quantifier."""
     cdef char first = p[0]
     p += 1
     if first == c"%":
@@ -468,7 +468,7 @@ cdef void put_replaced(Match* m, const char* s, const char* e) noexcept nogil:
 
 
 cdef bint push_asked(Match* m, int type, const char* s, const char* e) noexcept nogil:
-    """Push the replacement from a function or a table. False: there is none, and the match is kept."""
+    """Push the replacement from a function or a table. Returns False if there is none; the match is kept."""
     cdef State* L = m.state
     if type == LUA_FUNCTION:
         lua.pushvalue(L, 3)
@@ -500,7 +500,7 @@ cdef int substitute(State* L) noexcept nogil:
         lua.type_error(L, 3, b"string/function/table")
     descend(L, interpreter_of(L))
     lua.settop(L, 3)
-    lua.createtable(L, 0, 0)    # holds the result in pieces, because the replacement function may use the scratch too
+    lua.createtable(L, 0, 0)    # collects the result's parts, since the replacement function may reuse the scratch buffer
     begin_match(L, &m, text, size, p, pattern_size)
     m.interpreter.text.clear()
     anchored = pattern_size != 0 and p[0] == c"^"

@@ -12,7 +12,7 @@ from tenure._redis.compiled cimport (
 )
 
 cdef enum:
-    MAX_REPLY_DEPTH = 1000           # of nested arrays; Redis allows about 8000, which few clients can read
+    MAX_REPLY_DEPTH = 1000           # array nesting limit; Redis allows about 8000, which few clients can read
     NAME_ERR = 1                # upvalues
     NAME_OK = 2
     NAME_DOUBLE = 3
@@ -258,7 +258,7 @@ cdef void reply_pairs(State* L, Call* c, int protocol, int depth, bint values) n
 
 
 cdef bint reply_special(State* L, Call* c, int protocol, int depth) noexcept nogil:
-    """Reply according to the field that marks the type of the table on top. False: it is a plain array."""
+    """Reply according to the field that marks the type of the table on top. False if it is a plain array."""
     if field(L, NAME_ERR) == LUA_STRING:
         reply_error_of(L, c)
         pop(L, 1)

@@ -5,7 +5,7 @@ from libc.stdint cimport uint32_t
 from tenure._store.tree.compiled cimport Key
 
 cdef void give_interpreter(Interpreter* i) noexcept nogil
-# Frees this thread's spares, so that a search for leaks does not count them.
+# Frees this thread's spare interpreters, so that leak checkers do not report them.
 cdef void close_spare_interpreters() noexcept nogil
 
 # A script's index in `scripts`, by its lower-case SHA1 or by its text; -1 if it is not there.

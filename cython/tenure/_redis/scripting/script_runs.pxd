@@ -19,7 +19,7 @@ cdef const char* busy_with(const Call* paused) noexcept nogil
 cdef void kill_script(Call* c, bint of_library) noexcept nogil
 # How long a script may run before other clients get BUSY.
 cdef int64_t busy_after_ms() noexcept nogil
-# Parses the number of keys. False: it is invalid, and the reply says so.
+# Parses the number of keys. If it is invalid, replies with an error and returns False.
 cdef bint take_keys_count(Call* c, const char* no_number, uint32_t* count) noexcept nogil
-# Takes the next word of a shebang line, and moves `at` past the white space behind it.
+# Takes the next word of a shebang line, and moves `at` past the white space after it.
 cdef Key take_shebang_word(const char** at, const char* end) noexcept nogil

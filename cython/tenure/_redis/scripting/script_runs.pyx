@@ -2,7 +2,7 @@
 
 A hook checks the clock periodically. After a millisecond, a script that runs as a pausable atomic write is suspended until
 its caller resumes it. A script that runs as a read is instead abandoned, and run again as an atomic write. The same happens
-if such a script tries to write. Whenever a script is abandoned, also because the store is full, its coroutine is discarded
+if such a script tries to write. Whenever a script is abandoned, including when the store is full, its coroutine is discarded
 and the store rolls back.
 """
 
@@ -204,7 +204,7 @@ cdef void run_script(
     i.inner.protocol = 2
     i.inner.reply = &i.reply
     i.inner.pausable = False
-    i.inner.ticket = 0          # nothing in a script waits
+    i.inner.ticket = 0          # commands in a script never block
     i.call = c
     lua.rawgeti(i.thread, LUA_REGISTRY, i.run_reference)
     go_on(c, i)

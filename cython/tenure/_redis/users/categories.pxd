@@ -10,4 +10,4 @@ cdef enum:
 
 cdef const char* category_name(int32_t category) noexcept nogil         # includes the leading "@"
 cdef bint category_has(int32_t category, const Command* command) noexcept nogil
-cdef int32_t category_of(Key name) noexcept nogil       # with or without "@", ignoring case; -1: unknown
+cdef int32_t category_of(Key name) noexcept nogil       # with or without "@", ignoring case; -1 if unknown

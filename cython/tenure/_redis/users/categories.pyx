@@ -55,7 +55,7 @@ cdef inline bint is_one_of(const Command* command, const char* names) noexcept n
 cdef bint category_has(int32_t category, const Command* command) noexcept nogil:
     cdef const Category* row = &categories[category]
     if command.run == NULL and not command.flags & FLAG_SESSION:
-        # a container command, of which only the subcommands run, is only in @slow
+        # a container command never runs itself, and belongs only to @slow
         return row.flags == 0 and row.group < 0
     if is_one_of(command, b" sort sort_ro ") and row.group >= 0:
         return row.group == GROUP_SET or row.group == GROUP_SORTED_SET or row.group == GROUP_LIST

@@ -1,6 +1,6 @@
 """Users and their permissions.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "categories.pyx"      # the ACL categories of commands

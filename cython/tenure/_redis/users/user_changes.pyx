@@ -20,7 +20,7 @@ cdef extern from "<string.h>" nogil:
     void* memmem(const void* text, size_t size, const void* part, size_t part_size) noexcept
 
 cdef enum:
-    MAX_TEXT = 1 << 20         # bytes of all users together
+    MAX_TEXT = 1 << 20         # the size limit of all user lines together
     MAX_RULE = 1 << 12
     # The limit for one user's patterns, and for its rules, because each is compared with all others.
     MAX_PATTERNS = 1 << 14
@@ -82,7 +82,7 @@ cdef bint drop(Vec[char]* words, Key word) noexcept nogil:
         if words.data[at - 1] == c" " and (at + word.size == words.size or found[word.size] == c" "):
             words.remove(at - 1, word.size + 1)
             return True
-        at += word.size         # a word has no space, so none begins inside this match
+        at += word.size         # words contain no spaces, so no word can start inside this match
     return False
 
 

@@ -66,8 +66,8 @@ cdef void user_release(User* user) noexcept nogil
 cdef bint user_has_password(const User* user, Key password) noexcept nogil
 # Whether the user may subscribe to a channel, or to a pattern.
 cdef bint user_may_hear(const User* user, Key name, bint is_pattern) noexcept nogil
-# Writes the zero-terminated error for a refused client. `into` has REFUSAL_BYTES.
+# Writes the zero-terminated error for a refused client. `into` must hold REFUSAL_BYTES.
 cdef void tell_refusal(Refusal why, const Command* command, char* into) noexcept nogil
-# Whether the user may run this command, whose argument count is valid. `at`: the refused argument.
+# Whether the user may run this command, whose argument count is valid. `at` receives the position of the refused argument.
 cdef Refusal user_may(
     const User* user, const Command* command, const Key* arguments, uint32_t count, uint32_t* at) noexcept nogil

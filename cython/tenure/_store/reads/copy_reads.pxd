@@ -1,9 +1,4 @@
-# Whether a read may use a copy that follows a log kept elsewhere. See `copy_reads.pyx`.
-#
-# A read with `max_age` needs a copy that is recent enough. A linearizable read needs a *lease* on a prefix of its key: a
-# guarantee that no key with that prefix is written for a while. After that check, the reader *pins* the newest state, which
-# keeps the state from being freed. Reads record what they ask for in `Use`, which decides how often the process polls the
-# log.
+# Decides whether a read may use a copy that follows an external log. See `copy_reads.pyx`.
 
 cimport cython
 from libc.stdint cimport uint32_t, uint64_t
@@ -16,7 +11,7 @@ from tenure._store.tree.compiled cimport Key
 from tenure._store.views.compiled cimport View
 
 cdef struct Use:
-    atomic[double] max_age_s    # the least `max_age` that a read has given since the last `CopyUse.take`
+    atomic[double] max_age_s    # the smallest `max_age` requested since the last `CopyUse.take`
     atomic[uint64_t] read       # a bit for each prefix that was read since the last `CopyUse.take`
     int count
     Key prefixes[MAX_PREFIXES]
@@ -49,7 +44,7 @@ cdef inline CopyReader current_of(CopyCell cell):
 
 cdef inline double age_for(const Freshness* freshness, Use* use, double max_age_s) noexcept nogil:
     """Return the copy's age in seconds, and record that a reader has asked for `max_age_s`."""
-    # relaxed: the value is only a hint for how often to poll the log. Compare first, because a needless store would
+    # relaxed: the value is only a hint for how often to poll the log. Compare first, because an unnecessary store would
     # take the cache line from other readers.
     if max_age_s < use.max_age_s.load(memory_order_relaxed):
         use.max_age_s.store(max_age_s, memory_order_relaxed)

@@ -1,11 +1,11 @@
-"""`CopyCell`: lets `LeaseReads` and the C interface read a copy that follows a log kept elsewhere. Any thread.
+"""`CopyCell`: lets `LeaseReads` and the C interface read a copy that follows an external log. Thread-safe.
 
 A read with `max_age` needs a copy that is recent enough. A plain read needs a lease on a prefix of its key: a guarantee
-that no such key is written for a while. Both reads check first, and only then *pin* a state, which keeps it from being
-freed. So a thread may be paused between any two steps.
+that no such key is written for a while. Both kinds of read check first and only then pin a state, so a thread may safely be
+paused between any two steps.
 
-Changes are not pushed to a copy: its process polls the log. So each read leaves a *mark*, its `max_age` or its prefix, from
-which the process learns how often to poll.
+Changes are not pushed to a copy: its process polls the log. Each read records its `max_age` or its prefix in `Use`, which
+determines how often the process polls.
 """
 
 cimport cython
@@ -26,7 +26,7 @@ cdef class CopyUse:
     """Records which `max_age` values and key prefixes reads have used.
 
     That record decides how often the process polls the log, and which prefixes it asks to lease.
-    None of `prefixes` may begin with another one.
+    No prefix in `prefixes` may start with another.
     """
 
     def __cinit__(self, tuple prefixes not None):
@@ -40,11 +40,11 @@ cdef class CopyUse:
         self.take()
 
     def look(self) -> tuple:
-        """Return the least `max_age` that reads gave, and a bit for each prefix that was read, since the last `take`."""
+        """Return the smallest `max_age` requested and a bitmask of the prefixes read, since the last `take`."""
         return self.use.max_age_s.load(), self.use.read.load()
 
     def take(self) -> tuple:
-        """Return what `look` returns, and reset the recorded `max_age` and prefixes."""
+        """Like `look`, but also reset the recorded values."""
         return self.use.max_age_s.exchange(INFINITY), self.use.read.exchange(0)
 
     def accept(self, double max_age_s) -> None:
@@ -105,7 +105,7 @@ cdef class CopyCell:
 
     @property
     def age_s(self) -> float:
-        """By how many seconds the copy may be behind."""
+        """Return the copy's maximum lag in seconds."""
         cdef CopyReader reader = current_of(self)
         return INFINITY if reader is None or not is_ours(reader.view) else copy_age_s(reader.freshness)
 

@@ -1,4 +1,4 @@
-# Which group owns a key, for compiled reads. `tenure._api.groups` has the same rule for all other calls. Any thread.
+# Finds the group that owns a key, for compiled reads. Other calls use the same rule in `tenure._api.groups`. Thread-safe.
 
 from tenure._store.tree.compiled cimport Key
 

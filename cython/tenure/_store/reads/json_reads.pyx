@@ -1,4 +1,4 @@
-"""`JsonReads`: `store.json.get` as one compiled call. Any thread.
+"""`JsonReads`: `store.json.get` as one compiled call. Thread-safe.
 
 Applications read flags and counters on every request, and a JSON parser costs more than the read. So `true`, `false`
 and short numbers are recognised here. This shortcut accepts only valid JSON, and returns what `json.loads` would.
@@ -9,7 +9,7 @@ from libc.string cimport memcmp
 
 
 cdef enum:
-    # The most digits that `number_in` parses. Up to this many, the digits as an integer and the power of ten that
+    # The maximum number of digits that `number_in` parses. Up to this many, the digits as an integer and the power of ten that
     # scales them are both exact as doubles. One division then gives the correctly rounded result.
     MAX_DIGITS = 15
 

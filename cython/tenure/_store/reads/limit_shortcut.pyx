@@ -1,11 +1,11 @@
-"""`LimitShortcut`: the usual case of `Limiter.decide_now`, compiled, since every request of a service pays for it.
+"""`LimitShortcut`: the fast path of `Limiter.decide_now`, compiled because it runs on every request to a service.
 
-In the usual case, the process already knows the limit's fixed window. The request then either passes within the process's
-share of the limit, or is refused like an earlier one. Everything else goes to the function in Python, which also handles
-the usual case in installations without compiled modules. Any thread; no lock.
+In the common case, the process already knows the limit's fixed window. The request is then either allowed within the
+process's share of the limit, or rejected like an earlier one. Everything else falls back to the Python function, which also
+handles the common case in installations without compiled modules. Thread-safe and lock-free.
 
 A *window* is one period of a limit, for which the Raft group keeps a counter. A process's *share* is how many requests it
-may let pass before the group has counted them. A *credit* is a share that the process has reserved in the group, measured
+may allow before the group has counted them. A *credit* is a share that the process has reserved in the group, measured
 in *units* of 1/16384 of a limit.
 """
 
@@ -17,7 +17,7 @@ from tenure._core.compiled cimport clock_now_ns
 
 from datetime import timedelta
 
-# Rate limits from this size on take the Python path. Below it, `limit * grant.units` fits into 64 bits, since `units`
+# Rate limits of at least this size take the Python path. Below it, `limit * grant.units` fits into 64 bits, since `units`
 # is at most 2 ** 14.
 cdef object LARGEST = 2 ** 48
 cdef object LOWEST = -LARGEST
@@ -53,7 +53,7 @@ cdef class Tally:
 
 @cython.final
 cdef class LimitShortcut:
-    """Decides the usual requests of a rate limiter without asking the group.
+    """Makes common rate-limit decisions without asking the group.
 
     The rules are in `tenure._api.limits.limiter`. A background thread updates each window, so its fields must be read
     in the order that `_api/limits/windows.py` gives.
@@ -78,7 +78,7 @@ cdef class LimitShortcut:
         self.otherwise = otherwise
 
     def decide_now(self, key, limit, per, cost, sliding, exact):
-        """Decide a request as `Limiter.decide_now` does. Unusual cases go to the Python fallback, `otherwise`."""
+        """Decide a request as `Limiter.decide_now` does. Uncommon cases go to the Python fallback, `otherwise`."""
         window = None
         if type(per) is duration:
             per = per.total_seconds()
@@ -95,7 +95,7 @@ cdef class LimitShortcut:
         return self.otherwise(key, limit, per, cost, sliding, exact)
 
     cdef object decide(self, window, int64_t limit, int64_t cost, exact):
-        """Count the request in `window`, and return the decision. In an unusual case, return None and count nothing."""
+        """Count the request in `window`, and return the decision. In an uncommon case, return None and count nothing."""
         cdef double now = clock_now_ns() * 1e-9         # the same clock as `now_s` in `tenure._process.clock`
         cdef double end = window.end
         cdef Tally passed = <Tally?>window.passed

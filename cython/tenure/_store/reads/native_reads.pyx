@@ -1,15 +1,8 @@
-"""Reads of keys for the C interface: into the caller's buffer, without the GIL, a system call or an allocation. Any thread.
+"""Reads keys for the C interface into the caller's buffer, without the GIL, system calls or allocations. Thread-safe.
 
 These reads take the steps of `lease_reads.pyx` in the same order. Where that file would take the general path, wait or
-raise, they return TENURE_ASK. A read runs between `read_begin` and `read_end`, so its view is alive and belongs to this
-process.
-
-A *pin* is an entry in a reader's slot that keeps a state from being freed. The store's writer may revoke a pin, which is
-then not *intact*. A *fence* is the check of the lease before a read. A `ReadSource` points the C interface's handles at a
-*target*: the lease, the applied index and the view to read (_core/read_source.hpp).
-
-TENURE_ASK tells the C caller that local memory cannot answer the read. An *attached* process maps the store of a member in
-another process.
+raise, they return TENURE_ASK, which means that local memory cannot answer. A read runs between `read_begin` and `read_end`
+(_core/read_source.hpp), so its view is alive and belongs to this process.
 """
 
 from libc.stdint cimport UINT32_MAX, int32_t, int64_t, uint32_t

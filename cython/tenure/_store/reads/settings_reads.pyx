@@ -1,10 +1,9 @@
-"""`SettingsReads`: the read of a field of a settings object as one compiled call. Any thread.
+"""`SettingsReads`: reads a field of a settings object in one compiled call. Thread-safe.
 
-In the usual case a task of this process keeps the instance current, and the field is a scalar. Everything else goes to the
-functions of `_api/settings/proxy.py`, which also handle the usual case in installations without compiled modules.
+In the common case a task of this process keeps the instance current, and the field is a scalar. Everything else goes to the
+functions of `_api/settings/proxy.py`, which also handle the common case in installations without compiled modules.
 
-A read *borrows* the instance: it takes a spare reference out of its thread's *slot*, and leaves a marker there until it
-puts the reference back. That avoids writes to a shared reference count; see `spare_references.hpp`.
+A read borrows the instance to avoid writing to a shared reference count; see `spare_references.hpp`.
 """
 
 cimport cython

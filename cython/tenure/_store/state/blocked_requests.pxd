@@ -1,15 +1,13 @@
 # The leader's table of requests that block until a key changes, such as BLPOP.
 #
 # A *waiter* is a request's *ticket* (the increasing number that the host gave it) plus the keys that it waits for in one
-# database. A write that changes such a key *touches* the key. The key's waiters are then retried (*named*) one at a time in
+# database. A write that changes such a key *touches* the key. The key's waiters are then retried one at a time in
 # order of arrival, because the first may leave nothing for the next. None of this is replicated: a blocked request has
 # changed nothing, and is sent to the next leader when leadership changes.
 #
-#     signal     a touched key, and the last ticket that was named for that key; the next higher ticket is retried next
+#     signal     a touched key, and the last ticket that was retried for that key; the next higher ticket is retried next
 #
 # Only the store's writer uses the table.
-#
-# The *group's time* is a clock that all members share (`_raft/group_time.pyx`).
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -22,13 +20,13 @@ cdef enum:
 
 cdef struct Waiter:
     uint64_t ticket
-    int64_t until_ms            # the deadline, in the group's time; INT64_MAX: none
+    int64_t until_ms            # the deadline, in the group's time; INT64_MAX if none
     bint even_gone              # the waiter is also retried when one of its keys is deleted
     uint32_t database
     uint32_t count
     Key* keys                   # stored after the struct, in one allocation with the keys' bytes and the note
     Key note                    # bytes that the blocked command saved, and gets back when it is retried
-    uint64_t id                 # a number by which the waiter can be signalled without a key (`blocked_identify`); 0: none
+    uint64_t id                 # a number by which the waiter can be signalled without a key (`blocked_identify`); 0 if none
 
 cdef struct WaitedKey:
     uint64_t digest
@@ -49,11 +47,11 @@ cdef struct BlockedRequests:
     Waiter* named               # the waiter that is being retried; the table frees it
     bint over                   # the waiter in `named` is being retried because it has timed out
 
-# Adds a waiter. `note` is copied, and the command gets it back when it is retried. Returns False without memory.
+# Adds a waiter. `note` is copied, and the command gets it back when it is retried. Returns False if out of memory.
 cdef bint blocked_add(
     BlockedRequests* w, uint64_t ticket, int64_t until_ms, bint even_gone, uint32_t database, const Key* keys, uint32_t count,
     Key note) noexcept nogil
-# Gives a waiter an id, which `blocked_signal` accepts instead of a key. False without memory.
+# Gives a waiter an id, which `blocked_signal` accepts instead of a key. False if out of memory.
 cdef bint blocked_identify(BlockedRequests* w, uint64_t ticket, uint64_t id) noexcept nogil
 cdef void blocked_forget(BlockedRequests* w, uint64_t ticket) noexcept nogil
 # Cancels the wait of the waiters with this key and note. Their deadline becomes WITHDRAWN, so they time out at once.

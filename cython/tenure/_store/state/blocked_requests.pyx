@@ -1,8 +1,4 @@
-"""Keeps blocked requests in arrays sorted by ticket and by key, and finds those that a write wakes.
-
-A *waiter* is a blocked request, and its *ticket* is the increasing number that the host gave it. A *signal* records that a
-key has changed, so that the key's waiters are retried (`blocked_requests.pxd`).
-"""
+"""Keeps blocked requests in arrays sorted by ticket and by key, and finds those that a write wakes."""
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc

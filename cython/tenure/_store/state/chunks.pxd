@@ -1,6 +1,4 @@
 # Python classes that read and load a store's dump, a chunk at a time. See `chunks.pyx`.
-#
-# A *dump* is the store's state as bytes (`dump.pxd`).
 
 
 cdef class OfStore:

@@ -1,7 +1,4 @@
-"""`Chunks` reads a committed state as a dump, and `Loading` builds one from a dump. The store may change meanwhile.
-
-A *dump* is the store's state as bytes (`dump.pxd`).
-"""
+"""`Chunks` reads a committed state as a dump, and `Loading` builds one from a dump. The store may change meanwhile."""
 
 cimport cython
 from libc.string cimport memset

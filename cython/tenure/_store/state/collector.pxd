@@ -2,9 +2,6 @@
 #
 # A step is bounded in items and in bytes. All keyspaces with expired items get an equal share of a step, so a cache's backlog
 # delays neither the handover of an expired lock nor another database's events.
-#
-# A *keyspace* is a database, or the TTLs of one database's hash fields (`field_ends.pxd`). The *head* is the store's newest
-# state, which the writer is changing. An *atomic write* is a set of changes that take effect together, under one new version.
 
 from libc.stdint cimport int64_t, uint32_t
 

@@ -1,8 +1,4 @@
-"""Chooses the expired keys and fields that one step removes.
-
-A *step* is one bounded batch of removals, which are recorded in the log entry that the leader is writing. A *keyspace* is a
-database, or the TTLs of one database's hash fields (`field_ends.pxd`).
-"""
+"""Chooses the expired keys and fields to remove in each step (one bounded batch)."""
 
 from libc.stdint cimport INT64_MAX, uint64_t
 
@@ -12,7 +8,7 @@ from tenure._store.tree.compiled cimport BY_KEY, DATABASES, KEYSPACES, Item, ite
 cdef enum:
     STEP_ITEMS = 200
     STEP_BYTES = 256 << 10
-    # The most removal steps in one call of `collect_for_room` after a small write. That many steps take about a
+    # The maximum number of removal steps in one call of `collect_for_room` after a small write. That many steps take about a
     # millisecond.
     ROOM_STEPS = 4
     MAX_ROOM_STEPS = 48
@@ -26,7 +22,7 @@ cdef enum:
 cdef enum Result:
     REMOVED
     POSTPONED                   # the log entry or the step is full; the removal waits for the next step
-    # no memory, or the setting `max_unit_bytes` was lowered so far that the key and field do not fit into a log entry
+    # out of memory, or the setting `max_unit_bytes` was lowered so far that the key and field do not fit into a log entry
     IMPOSSIBLE
 
 

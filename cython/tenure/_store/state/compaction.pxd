@@ -4,22 +4,20 @@
 #
 #     resident memory is above the limit, and its free part has grown
 #       -> a sweep over the slabs returns their free pages
-#       -> if much is still free within pages, a second sweep marks the sparse slabs as *draining*: they get no new blocks
-#       -> relocation.pxd moves their blocks, a step with each entry
-#       -> once the originals are freed, a sweep takes the remaining draining slabs into use again
+#       -> if pages still have much free space, a second sweep marks the sparse slabs as *draining*: they get no new blocks
+#       -> relocation.pxd moves their blocks, one step per log entry
+#       -> once the originals are freed, a sweep returns the remaining draining slabs to use
 #
 # A store below its limit does none of this. See docs/internals/design/0004-memory-in-the-long-run.md.
 # Only the store's writer calls these functions.
 #
-# A *slab* is 1 MiB of the allocator's addresses. A *sweep* is one pass over the slabs that have free blocks. The *head* is
-# the store's newest state, which the writer is changing. The head is *sealed* when it becomes the state of a log entry. A
-# *hold* keeps an older state for a slow reader (`tree/versions.pxd`).
+# A *sweep* is one pass over the slabs that have free blocks.
 
 from libc.stdint cimport uint32_t, uint64_t
 
 cdef struct Compaction:
     uint64_t least_free_bytes   # the smallest amount of resident but unused memory since the last sweep
-    uint32_t next_slab          # the slab at which the sweep continues; 0: no sweep is running
+    uint32_t next_slab          # the slab at which the sweep continues; 0 if no sweep is running
     bint drains                 # the running sweep is the second one, which marks slabs as draining
     uint64_t sparse_bytes       # the free bytes of the sparse slabs swept so far: what relocation would gain
     bint relocates

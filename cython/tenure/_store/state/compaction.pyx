@@ -1,9 +1,4 @@
-"""Decides when slabs are swept and blocks are moved, and how much at a time.
-
-A *sweep* passes over the slabs and returns their free pages. It may mark sparse slabs as *draining*, so that they get no
-new blocks. *Relocation* then walks the trees and moves the blocks out of those slabs (`compaction.pxd`). A *hold* keeps an
-older state for a slow reader (`tree/versions.pxd`).
-"""
+"""Decides when slabs are swept and blocks are moved, and how much at a time."""
 
 from libc.stdint cimport int64_t
 

@@ -1,8 +1,8 @@
-# The elements of a collection, whichever way it is kept: packed into one value, or in trees of its own.
+# Access to a collection's elements, whether they are packed into one value or stored in trees.
 #
 # An element has a key and a value. The key may have an 8-byte *sort prefix* (`front`), such as the score of a sorted set's
-# member. Each data type gives keys and values its own meaning; here they are ordered bytes. Any thread may read a state that
-# is kept from being freed by a pin or a hold (`tree/versions.pxd`), and all returned pointers point into that state.
+# member. Each data type gives keys and values its own meaning; here they are ordered bytes. Any thread may read a pinned or
+# held state (`tree/versions.pxd`), and all returned pointers point into that state.
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 
@@ -23,7 +23,7 @@ cdef struct Element:
 
 cdef struct Walk:
     const char* base
-    const char* packed          # the packed value; null: the collection is in trees, and `cursor` has the position
+    const char* packed          # the packed value; null if the collection is in trees, and `cursor` has the position
     ElementSpan spans[MAX_PACKED + 1]
     int32_t count
     int32_t at                  # the current index in `spans`; if below 0 or at least `count`, the walk is past an end

@@ -1,8 +1,4 @@
-"""Reads collections through one interface, whether they are packed or stored in trees.
-
-A *packed* collection is stored in one value (`tree/packed.pxd`). A *sort prefix* is 8 bytes before an element's key, such
-as a score.
-"""
+"""Reads collections through one interface, whether they are packed or stored in trees."""
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 from libc.string cimport memcpy

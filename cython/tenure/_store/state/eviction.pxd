@@ -1,10 +1,8 @@
 # Eviction: the leader removes keys of the evictable databases until the head fits into the memory limit.
 # Expired keys are removed first, whatever their database and the eviction policy.
 #
-# Removals are logged like any other deletion, separately from the requests' writes, so all members stay equal, whatever their
+# Removals are logged like any other deletion, separately from the requests' writes, so all members stay in sync, whatever their
 # builds. See docs/internals/design/0021-eviction.md. Only the store's writer may call the functions that take a `Store`.
-#
-# The *head* is the store's newest state, which the writer is changing.
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -19,6 +17,6 @@ cdef bint has_to_evict(const Store* store) noexcept nogil
 cdef void expect_eviction(Store* store) noexcept nogil
 # Estimates how many bytes of a state could be evicted.
 cdef uint64_t evictable_bytes(const Root* root, Eviction eviction) noexcept nogil
-# Empties this member's log of recently read keys (read_log.pxd) into its LRU and LFU data (uses.pxd). The records are also
+# Drains this member's log of recently read keys (read_log.pxd) into its LRU and LFU data (uses.pxd). The records are also
 # added to `Store.unshared_reads`, to be sent to the other members.
 cdef void take_reads(Store* store, int64_t now_ms) noexcept nogil

@@ -1,4 +1,4 @@
-# Counts the keys that have expired and are not removed yet. Any thread may call these functions.
+# Counts the keys that have expired and are not removed yet. Thread-safe.
 #
 # The caller must keep the state from being freed, by a pin or a hold (`tree/versions.pxd`). A database's *expiry tree* has
 # the keys with a TTL, ordered by expiry.

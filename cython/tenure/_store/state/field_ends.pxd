@@ -1,14 +1,12 @@
 # The TTLs of hash fields; a field's *end* is its expiry. Any thread may read them in a pinned or held state.
 #
-# TTLs are kept beside the hashes, so a hash without TTLs pays nothing. Each database has a second *keyspace*, a separate set
+# TTLs are stored separately, so a hash without TTLs has no overhead. Each database has a second *keyspace*, a separate set
 # of keys, for these TTLs (`field_ends_of`). There, under the hash's own key, is a sorted set: the fields that have a TTL,
 # ordered by their expiry. That key expires with its first field, so the keyspace's expiry tree finds the next field to expire
 # in any hash. `effects.pyx` keeps these invariants:
 #
 #     a sorted set there belongs to a hash, and each of its members is a field of that hash;
 #     its key's expiry is that of its first member.
-#
-# A pin or a hold keeps a state from being freed (`tree/versions.pxd`).
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 

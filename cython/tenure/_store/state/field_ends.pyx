@@ -1,7 +1,4 @@
-"""Looks up the TTLs of hash fields.
-
-The TTLs of one hash's fields form a sorted set, ordered by expiry (`field_ends.pxd`).
-"""
+"""Looks up the TTLs of hash fields."""
 
 from libc.stdint cimport uint64_t
 from libc.string cimport memcmp, memcpy

@@ -3,9 +3,7 @@
 # The setting `notify-keyspace-events` selects events by Redis's letters, and is stored in the group's own database. While the
 # setting is empty, `Head.changed` is not filled. `_redis/keyspace_events.pyx` names the events of Redis commands.
 #
-# `Head.changed` lists the changed keys whose events are still to be emitted. The *group's own database* keeps internal
-# records, apart from the clients' databases. An *effect* is one change as the log records it (`effects.pxd`). An *atomic
-# write* is a set of changes that take effect together, under one new version.
+# `Head.changed` lists the changed keys whose events have not been emitted yet.
 
 from libc.stdint cimport uint32_t
 
@@ -30,7 +28,7 @@ cdef enum EventFlag:
 
 # Parses the setting's letters into flags. Returns False if a letter is unknown.
 cdef bint event_flags_read(Key letters, uint32_t* event_flags) noexcept nogil
-# Returns the `EventFlag` bits of a state's `notify-keyspace-events` setting, for `Head.event_flags`; 0: no events are
+# Returns the `EventFlag` bits of a state's `notify-keyspace-events` setting, for `Head.event_flags`; 0 if no events are
 # emitted.
 cdef uint32_t event_flags_in(const char* base, const Root* root) noexcept nogil
 cdef Key event_flags_letters(const char* base, const Root* root) noexcept nogil

@@ -1,7 +1,4 @@
-"""Parses and stores the `notify-keyspace-events` setting, and emits keyspace events as message effects.
-
-An *effect* is one change as the log records it (`effects.pxd`).
-"""
+"""Parses and stores the `notify-keyspace-events` setting, and emits keyspace events as message effects."""
 
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf

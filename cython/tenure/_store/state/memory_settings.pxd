@@ -13,7 +13,7 @@
 #     state      key: a zero byte and "caches"; value: 16 bits for the marked databases, 16 for the protected; low byte first
 #
 # The *chosen* databases are those that the setting SETTING_DATABASES names for eviction. A *protected* database is never
-# evicted. The *group's own database* keeps internal records, apart from the clients' databases.
+# evicted.
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -25,9 +25,9 @@ cdef enum Policy:
     ALL_KEYS_LRU, ALL_KEYS_LFU, ALL_KEYS_RANDOM, VOLATILE_LRU, VOLATILE_LFU, VOLATILE_RANDOM, VOLATILE_TTL, POLICIES
 
 cdef enum MemorySetting:
-    SETTING_LIMIT = 0           # the memory limit in bytes; UINT64_MAX: none
+    SETTING_LIMIT = 0           # the memory limit in bytes; UINT64_MAX if none
     SETTING_POLICY = 1
-    SETTING_DATABASES = 2       # a bit for each database that the operator chose for eviction; 0: none was chosen
+    SETTING_DATABASES = 2       # a bit for each database that the operator chose for eviction; 0 if none was chosen
     MEMORY_SETTINGS = 3
 
 cdef enum CacheMark:
@@ -42,18 +42,17 @@ cdef struct Marks:
 cdef struct MemorySettings:
     uint64_t values[3]          # the settings' values, indexed by MemorySetting
     Marks marks
-    # Whether a host (the runtime of a group's member) has set these settings. A store without a host ignores the
-    # changes of settings that are stored in the state, and evicts nothing.
+    # Whether a host has set these settings. A store without a host ignores stored setting changes, and evicts nothing.
     bint is_hosted
 
 cdef struct Eviction:
-    # The policy and the databases that are in force, derived from the settings.
+    # The policy and the databases that are in effect, derived from the settings.
     Policy policy
     uint32_t databases          # a bit for each database whose keys may be evicted
 
 
 cdef const char* policy_name(uint64_t policy) noexcept nogil
-# Sets `current` to the settings in force in a state. Any thread may call it. Returns False if the state has changes that do
+# Sets `current` to the settings in effect in a state. Thread-safe. Returns False if the state has changes that do
 # not apply to this member, because the member was started with other values.
 cdef bint memory_settings_in(
     const char* base, const Root* root, const MemorySettings* started, MemorySettings* current) noexcept nogil

@@ -1,9 +1,4 @@
-"""Reads and writes the group's record of memory settings.
-
-A stored *change* of a setting applies only to members that were started with the same value as the leader that stored it.
-The operator *chooses* databases for eviction. A cache *marks* its database as evictable, or *protects* it from eviction.
-See `memory_settings.pxd`.
-"""
+"""Reads and writes the group's record of memory settings."""
 
 from libc.stdint cimport UINT64_MAX, uint8_t
 from libc.string cimport memcmp, memset

@@ -7,9 +7,6 @@
 # A client reports the end of its session. For a process that is attached to a member in another process, the member's process
 # reports that end. A *sweep* finds the other sessions. The sweep drops the answers of sessions that have stored nothing for
 # ten minutes under this leader, or for ten seconds if the store is nearly full.
-#
-# A *session* identifies one client. The leader stores the answers to a session's writes, so that a resent request is executed
-# only once. An *atomic write* is a set of changes that take effect together, under one new version.
 
 from tenure._store.tree.compiled cimport Key
 

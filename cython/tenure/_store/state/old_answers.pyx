@@ -1,8 +1,4 @@
-"""Drops the bytes of stored answers, for one session or in a sweep over all.
-
-A *session* identifies one client, whose answers are stored for resent requests. A *sweep* visits all sessions, and drops
-the large answers of the idle ones (`old_answers.pxd`).
-"""
+"""Drops the contents of stored answers, for one session or in a sweep over all sessions."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
@@ -14,11 +10,11 @@ from tenure._store.tree.compiled cimport (
 cdef enum:
     IDLE_MS = 600000
     # The idle time after which a nearly full store drops a session's answers. It is still longer than a client takes to
-    # repeat a request after a failover.
+    # retry a request after a failover.
     IDLE_WHEN_FULL_MS = 10000
     # an answer up to this size takes less memory than its session's record, and is not dropped
     SMALL_ANSWER_BYTES = 64
-    SWEPT = 200                     # the sessions that one step of a sweep visits
+    SWEPT = 200                     # sessions visited per sweep step
     PREFIX_BYTES = 4
 
 cdef const char* PREFIX = b"once"

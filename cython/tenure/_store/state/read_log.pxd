@@ -51,7 +51,7 @@ cdef inline void read_log_add(ReadLog* log, uint32_t hash, uint32_t count) noexc
 
 
 cdef inline void note_read(ReadLog* log, uint32_t database, Key key) noexcept nogil:
-    """Record a read, if the log records that database. Any thread calls this after it has found a key."""
+    """Record that a key was read, if its database is tracked. Thread-safe."""
     if log.databases.load(memory_order_relaxed) >> database & 1:        # relaxed: a stale mask only miscounts reads
         read_log_add(log, use_hash(database, key), 1)
 

@@ -1,7 +1,4 @@
-"""Creates and empties read logs.
-
-A *read log* records which keys a process has read, for eviction (`read_log.pxd`).
-"""
+"""Creates and drains read logs."""
 
 from posix.mman cimport MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, mmap, munmap
 
@@ -18,7 +15,7 @@ cdef void read_log_free(ReadLog* log) noexcept nogil:
 
 
 cdef void read_log_follow(ReadLog* log, uint32_t databases) noexcept nogil:
-    # relaxed: a reader with a stale value of `databases` only miscounts reads. The test avoids a needless store, which
+    # relaxed: a reader with a stale value of `databases` only miscounts reads. The test avoids an unnecessary store, which
     # would take the cache line away from every reader.
     if log.databases.load(memory_order_relaxed) != databases:
         log.databases.store(databases, memory_order_relaxed)

@@ -1,14 +1,12 @@
 # Relocation: a walk over the head that copies every node, item and blob out of the draining slabs.
 #
 # *Draining* slabs are the sparse ones that compaction wants emptied (`compaction.pxd`). Only the store's writer relocates.
-# Each member does so by itself, and logs nothing. The copies are made just before the head is *sealed* as the state of a log
-# entry. The originals are *retired* (freed once no reader needs them) like anything else that this entry replaced. So
-# readers, holds and rollbacks need no new rule.
+# Each member does so independently, and logs nothing. The copies are made just before the head is sealed. The originals are
+# retired like anything else that this entry replaced, so readers, holds and rollbacks need no special handling.
 #
-# The *head* is the state that the writer is changing. A *hold* keeps an older state for a slow reader. An item's *birth* is
-# the version that created it. A *fresh* node belongs only to the head. See `tree/versions.pxd`. The invariants are:
+# The invariants, in the terms of `tree/versions.pxd`, are:
 #
-#     a copy has the size of its original         so the counted memory of databases and collections stays right
+#     a copy has the size of its original         so the counted memory of databases and collections stays correct
 #     a copied item keeps its birth               so no WATCH and no transaction notices it
 #     the path to a copy is fresh                 so a rollback finds it
 

@@ -1,8 +1,4 @@
-"""Walks the trees of the head in steps, and replaces what lies in a draining slab by a copy.
-
-The *head* is the store's newest state, which the writer is changing. A *draining* slab is a sparse part of the store's
-memory that compaction wants emptied (`compaction.pxd`). A *bookmark* saves the key at which the next step continues.
-"""
+"""Walks the head's trees incrementally, and copies blocks out of draining slabs."""
 
 from libc.stdint cimport int32_t
 from libc.string cimport memcpy
@@ -17,7 +13,7 @@ from tenure._store.tree.compiled cimport (
 cdef enum:
     COPY_COST = 4               # each copied block costs this much of `Relocation.budget`, plus 1 per BYTES_PER_COST
     BYTES_PER_COST = 64
-    # The most root-to-leaf paths that moving one item can change. An element is in up to two trees (by key and by
+    # The maximum number of root-to-leaf paths that moving one item can change. An element is in up to two trees (by key and by
     # score), and so is its collection (by key and by expiry).
     PATHS = 4
 

@@ -16,7 +16,7 @@ cdef inline uint64_t state_bytes(const Root* root) noexcept nogil:
 cdef inline uint64_t head_bytes(const Versions* v) noexcept nogil:
     """Return the memory that the store will use once no reader needs an older state.
 
-    Eviction goes by this number, because removing keys cannot free what readers keep.
+    Eviction uses this number, because removing keys cannot free memory that readers retain.
     """
     # `state_bytes` can exceed the memory in use: if copied keys share a value, it counts that value once for each key.
     return min(state_bytes(&v.head), v.space.in_use)

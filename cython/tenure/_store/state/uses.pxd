@@ -1,12 +1,12 @@
 # How recently, or how often, each key of the evictable databases was used: the data for LRU and LFU eviction.
 #
-# This *table of uses* is no part of the replicated state. Each member keeps its own, so that a new leader knows what is hot.
+# This table is not part of the replicated state. Each member keeps its own, so that a new leader knows which keys are hot.
 # The table learns of writes as they are applied, and of reads from read logs (`read_log.pxd`). Only the store's writer
 # uses the table.
 #
-# Keys are known by a 32-bit hash. A hash is stored within a few slots of its *home* slot. If all of them are taken, it
-# replaces the hash that was used longest ago. So the hashes of flushed keys need no removal. A key that is not in the table
-# counts as last used when the table was begun. The table has shards that grow one at a time, which keeps each pause short.
+# Keys are identified by a 32-bit hash. A hash is stored within a few slots of its *home* slot. If all of them are taken, it
+# replaces the least recently used hash. So the hashes of flushed keys need no removal. A key that is not in the table
+# counts as last used when tracking started. The table has shards that grow one at a time, which keeps each pause short.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -17,7 +17,7 @@ cdef enum:
     MAX_FREQUENCY = 255
 
 cdef struct Use:
-    uint32_t hash               # 0: the slot is free
+    uint32_t hash               # 0 if the slot is free
     # Under LRU, all 32 bits hold the time of the last use, in units of 10 ms. Under LFU (`Uses.by_frequency`), bits
     # 8-31 hold that time in seconds, and bits 0-7 the logarithmic frequency counter.
     uint32_t stamp
@@ -35,14 +35,14 @@ cdef struct Uses:
     int64_t begun_ms            # when tracking began; 0 until the next `uses_set_clock`
     uint64_t random
     uint32_t written            # the hash of the key that was written last
-    # the version of the last write; all changes of that key in a row, within this version, count as one use
+    # the version of the last write; consecutive changes to that key within this version count as one use
     uint64_t written_version
-    uint32_t looked_up          # the hash of the key that a write command has looked up but not yet changed; 0: none
+    uint32_t looked_up          # the hash of the key that a write command has looked up but not yet changed; 0 if none
     UseShard shards[USE_SHARDS]
 
 
 cdef inline uint64_t next_random(uint64_t* state) noexcept nogil:
-    """Return a pseudo-random number. Only the upper bits of a linear congruential generator are good, so it uses those."""
+    """Return a pseudo-random number: the upper bits of a linear congruential generator, whose lower bits are weak."""
     state[0] = state[0] * 6364136223846793005ULL + 1442695040888963407ULL
     return state[0] >> 24
 

@@ -15,7 +15,7 @@ namespace tenure {
 template <class T>
 struct BlockQueue {
     static constexpr std::uint64_t BLOCK = 256;     // elements in one block
-    // Elements of spare capacity that are kept after the end, so that a queue of steady size allocates nothing.
+    // The spare capacity, in elements, that is kept so that a queue of steady size never allocates.
     static constexpr std::uint64_t SPARE = 4 * BLOCK;
 
     T** blocks;              // a ring of pointers: position p is in the block at index (p / BLOCK) % capacity
@@ -29,7 +29,7 @@ struct BlockQueue {
     T& operator[](std::uint64_t position) noexcept { return block(position)[position % BLOCK]; }
     const T& operator[](std::uint64_t position) const noexcept { return block(position)[position % BLOCK]; }
 
-    // Reserves capacity for `count` more elements, so that as many calls of `add` cannot fail.
+    // Reserves capacity for `count` more elements, so that that many calls of `add` cannot fail.
     bool reserve(std::uint64_t count) noexcept {
         while (reserved - end < count)
             if (!add_block()) return false;

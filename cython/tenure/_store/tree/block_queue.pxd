@@ -1,4 +1,4 @@
-"""A queue that allocates in blocks, so no call takes long, however long the queue is. Zeroed memory is an empty queue."""
+"""A queue that allocates in blocks, so that every operation stays fast as it grows. Zeroed memory is an empty queue."""
 
 from libc.stdint cimport uint64_t
 
@@ -10,7 +10,7 @@ cdef extern from "tenure/_store/tree/block_queue.hpp" namespace "tenure" nogil:
         bint empty() noexcept
         uint64_t size() noexcept
         T& operator[](uint64_t position) noexcept
-        bint reserve(uint64_t count) noexcept       # reserves capacity for `count` more elements; False without memory
+        bint reserve(uint64_t count) noexcept       # reserves capacity for `count` more elements; False if out of memory
         void add(const T& value) noexcept           # appends; the caller must have reserved capacity
         bint push(const T& value) noexcept
         void drop_first() noexcept

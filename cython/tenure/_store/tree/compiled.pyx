@@ -1,6 +1,6 @@
 """The copy-on-write tree of a store, and the memory that holds its versions.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "slab.pyx"        # returns free pages to the system

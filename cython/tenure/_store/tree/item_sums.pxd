@@ -1,6 +1,4 @@
-# What an item adds to the digest and to the memory of its database or collection.
-#
-# An *item* is a key with its value, and a *blob* stores a long value outside of its item (`node.pxd`).
+# An item's contribution to the digest and memory use of its database or collection.
 
 from libc.stdint cimport uint64_t
 from libc.string cimport memcpy
@@ -23,7 +21,7 @@ cdef inline uint64_t digest_of_value(const char* base, const Item* item) noexcep
 
 
 cdef inline uint64_t tree_bytes(const Versions* v) noexcept nogil:
-    """Return the bytes in use minus `retired_bytes`. Only the difference between two results has a meaning.
+    """Return the bytes in use minus `retired_bytes`. Only the difference between two results is meaningful.
 
     Call this before and after changing a tree, to learn by how many bytes the tree's nodes have grown.
     """

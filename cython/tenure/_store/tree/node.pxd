@@ -15,9 +15,6 @@
 # heads, and reads whole keys only where heads are equal. A *separator* is the key that divides two children of an inner node;
 # entry 0 has none. `skip` is the length of the node's common prefix. `shape` says whether keys include the sort prefix, and
 # whether this tree owns the items. `birth` is the version of the state that created the item or node (`versions.pxd`).
-#
-# A *space* is the memory region of a store, with its allocator (`space.pxd`). The *group's time* is a clock that all members
-# share (`_raft/group_time.pyx`). An *atomic write* is a set of changes that take effect together, under one new version.
 
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp
@@ -59,7 +56,7 @@ cdef struct Item:
     uint8_t type                # the value's data type
 
 cdef struct StoredBlob:
-    uint32_t references         # how many items refer to the blob; only the writer's thread changes the count
+    uint32_t references         # how many items refer to the blob; only the writer thread changes the count
     uint32_t size
     uint64_t digest
 

@@ -5,8 +5,7 @@
 #
 #     a block below `cut` is in use, or is on the free list, or overlaps a hole: exactly one of the three
 #
-# A *space* is the memory region of a store, with its allocator (`space.pxd`). A *large block* is too large to share a slab,
-# and takes one or more whole slabs.
+# A *large block* is too large to share a slab, and takes one or more whole slabs.
 
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 

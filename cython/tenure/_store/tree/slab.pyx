@@ -1,6 +1,4 @@
-"""Returns the free pages of a slab to the system, and takes them into use again.
-
-A *slab* is 1 MiB of addresses for blocks of one size. A *hole* is a page of a slab that was returned to the system.
+"""Returns the free pages of a slab to the system, and reuses them later.
 
 `base` is the space's first address, and `number` is the slab's index. `shared` says that the space is mapped from a file.
 """
@@ -110,7 +108,7 @@ cdef void slab_make_holes(Slab* slab, char* base, uint32_t number, uint32_t bloc
 
 
 cdef void slab_fill_hole(Slab* slab, char* base, uint32_t number, uint32_t block_bytes) noexcept nogil:
-    """Takes holes (pages that were returned to the system) back into use, starting with the first, until at least one
+    """Reuses holes (pages that were returned to the system), starting with the first, until at least one
     block can be put on the free list.
     """
     cdef uint64_t before[4]

@@ -78,11 +78,11 @@ cdef void space_free(Space* space) noexcept nogil       # freeing a region's las
 # For a forked child that did not inherit the mapping. Closes the space's file, which would otherwise keep the memory
 # allocated after the parent exits.
 cdef void space_disown(Space* space) noexcept nogil
-# Creates a second space in the same region, for use by one other thread. Returns null without memory.
+# Creates a second space in the same region, for use by one other thread. Returns null if out of memory.
 cdef Space* space_new_sibling(Space* space) noexcept nogil
 # Merges `other` into `space`, and frees `other`. No thread may be using either space.
 cdef void space_merge(Space* space, Space* other) noexcept nogil
-# Whether `bytes` more can certainly be allocated, in blocks of any size up to `bytes`.
+# Whether `bytes` more are guaranteed to be available, in blocks of any size up to `bytes`.
 cdef bint space_ready(const Space* space, uint64_t bytes) noexcept nogil
 # Allocates a block of at least `bytes`. Call space_ready first.
 cdef void* space_take(Space* space, uint64_t bytes) noexcept nogil

@@ -1,10 +1,6 @@
 // The atomic words that a store's writer and its readers share; `versions.pxd` explains them. `Shared` is in the space
 // (the store's memory region), which other processes may map. So `Shared` has no pointer, lock or process-specific value.
 // `Gate` belongs to this process.
-//
-// A reader *pins* a version by writing it into a slot, which keeps that state from being freed during a short read. A
-// *hold* keeps a state for longer. The *lease clock* is this machine's monotonic clock (`_core/clock.pxd`). The *group's
-// time* is a clock that all members share (`_raft/group_time.pyx`).
 #pragma once
 #include <sched.h>
 

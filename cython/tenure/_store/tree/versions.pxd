@@ -1,8 +1,8 @@
 # Versions: the states of a store that exist at once, their readers, and the reclamation of their memory.
 #
 #     head        the state that the writer is changing: every atomic write increments `version`
-#     sealed      states after entries of the log that are not committed yet; the head may go back to each of them
-#     published   the newest committed state; readers see it, and nothing else
+#     sealed      states after uncommitted log entries; the head can be rolled back to any of them
+#     published   the newest committed state; the only one that readers see
 #
 # A *block* is a node or an item, and its *birth* is the version that created it. A block that was born at or after the
 # `floor` is *fresh*: it belongs only to the head, so it is changed in place and freed at once. An older block is copied, and
@@ -19,12 +19,9 @@
 #
 # One thread writes. Any thread may pin and hold.
 #
-# Freeing goes in steps, because a dropped tree, a slow reader or an old hold can leave any number of blocks to free. A commit
+# Freeing is incremental, because a dropped tree, a slow reader or an old hold can leave any number of blocks to free. A commit
 # frees about as many blocks as it has changed, so that the backlog does not grow under writes. `versions_tidy` frees the
 # rest, up to a limit for each call.
-#
-# A *space* is the memory region of a store, with its allocator (`space.pxd`). An *atomic write* is a set of changes that take
-# effect together, under one new version.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -124,18 +121,18 @@ cdef struct Savepoint:
     uint64_t retired_to
 
 
-cdef Versions* versions_new(Space* space) noexcept nogil       # publishes an empty state; null without memory
+cdef Versions* versions_new(Space* space) noexcept nogil       # publishes an empty state; null if out of memory
 cdef void versions_free(Versions* v) noexcept nogil            # call once there are no readers; does not free the space
 
-# ---- functions only for the writer's thread
+# ---- functions only for the writer thread
 
 # Whether there is enough memory for a change that allocates `bytes` and touches `steps` keys. If so, the change cannot
 # fail.
 cdef bint versions_ready(Versions* v, uint64_t bytes, uint32_t steps) noexcept nogil
 cdef inline bint is_fresh(const Versions* v, uint64_t birth) noexcept nogil:
     return birth >= v.floor
-# Counts the blocks that were allocated or retired so far. Each commit may free as many blocks as this count has grown since
-# the previous commit.
+# Counts the blocks allocated or retired so far. The increase since the previous commit is the number of blocks that a
+# commit may free.
 cdef inline uint64_t changes_made(const Versions* v) noexcept nogil:
     return v.space.taken + v.retired.end
 # These retire a node, an item or a whole tree that the writer has removed from the head: it is freed once no reader can
@@ -149,7 +146,7 @@ cdef void versions_note_copy(Versions* v, Item* copy) noexcept nogil
 # `versions_save` takes a savepoint of the head, and `versions_return` rolls the head back to it.
 cdef void versions_save(Versions* v, Savepoint* into) noexcept nogil
 cdef void versions_return(Versions* v, const Savepoint* to) noexcept nogil
-# Records the head as the state after log entry `index`, for a later commit or rollback. Without memory, returns False
+# Records the head as the state after log entry `index`, for a later commit or rollback. If out of memory, returns False
 # and changes nothing.
 cdef bint versions_seal(Versions* v, uint64_t index) noexcept nogil
 # Commits the states that were sealed up to entry `index`, and publishes the newest to readers. False if there is none.
@@ -171,7 +168,7 @@ cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil
 cdef const Root* versions_pin(Versions* v, int32_t* slot) noexcept nogil
 cdef void versions_unpin(Versions* v, int32_t slot) noexcept nogil
 # Begins a hold, which keeps the state `root` readable until `hold_end`. The caller must have pinned the root, or be the
-# writer and have just published it. Returns null without memory.
+# writer and have just published it. Returns null if out of memory.
 cdef Hold* versions_hold(Versions* v, const Root* root) noexcept nogil
 cdef void hold_end(Versions* v, Hold* hold) noexcept nogil      # the caller must not use `hold` afterwards
 

@@ -1,14 +1,10 @@
 """Frees the nodes and items of old versions once no reader needs them. `versions.pxd` defines the terms.
 
-A *pin* protects a state during a short read, and a *hold* protects one for longer. The *head* is the state that the writer
-is changing. A *retired* block has left the head, and waits to be freed. A *fresh* block belongs only to the head. A *mark*
-records from which version on a run of retired blocks is gone.
-
 Each block (a node or an item) is owned by the newest state that contains it, and is retired only when that state is
 replaced. A block is retired singly if its replacement takes over its children, and as a whole tree if nothing replaces
 it. So nothing is retired twice, and only one task walks a tree.
 
-A retired block of birth b that is gone from version g on is a part of the versions [b, g). Once no pin is below g, only
+A retired block created in version b and removed in version g belongs to the versions [b, g). Once no pin is below g, only
 holds can need the block. The newest hold below g keeps the block if it contains it; otherwise the block is freed. This
 decision may safely be delayed: a hold that begins meanwhile is of a newer version, and a hold that ends passes on the
 blocks that it kept.
@@ -44,9 +40,9 @@ cdef enum Kind:
 
 cdef enum:
     FREED_BESIDES = 64          # a commit may free as many blocks as it has allocated and retired, plus this many
-    # the most blocks that changing one key retires: a path of 24 nodes, each copied, split and joined
+    # the maximum number of blocks that changing one key retires: a path of 24 nodes, each copied, split and joined
     RETIRED_PER_STEP = 160
-    STEP_BYTES = 1 << 18        # the most bytes that changing one key allocates, besides the item itself
+    STEP_BYTES = 1 << 18        # the maximum number of bytes that changing one key allocates, besides the item itself
     EMPTIED_AT_ONCE = 2         # empty slabs that one call of `versions_tidy` returns to the system
 
 
@@ -303,7 +299,7 @@ cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil:
     if not v.marks.empty() or not v.replaced.empty() or v.gate.changes.load(memory_order_relaxed) != v.changes:
         scan_readers(v)
     elif v.tasks.size == 0 and v.ended.size == 0 and v.space.emptied == 0:
-        return False            # nothing to free: the usual case, since the main loop calls this in every pass
+        return False            # nothing to free: the common case, since the main loop calls this in every pass
     free_some(v, limit)
     return space_tidy(v.space, EMPTIED_AT_ONCE) or anything_to_free(v)
 
@@ -349,7 +345,7 @@ cdef bint versions_ready(Versions* v, uint64_t bytes, uint32_t steps) noexcept n
     return v.retired.reserve(<uint64_t>steps * RETIRED_PER_STEP + KEYSPACES * 2 + 1)
 
 
-# ------------------------------------------------------------------------------------------------------ back and forth
+# ------------------------------------------------------------------------------------------------------------ rollback
 
 cdef void versions_save(Versions* v, Savepoint* into) noexcept nogil:
     into.root = v.head
@@ -547,7 +543,7 @@ cdef void hold_end(Versions* v, Hold* hold) noexcept nogil:
     gate_leave(v.gate)
 
 
-# ------------------------------------------------------------------------------------------------------------- whole
+# --------------------------------------------------------------------------------------------------------- lifecycle
 
 cdef Versions* versions_new(Space* space) noexcept nogil:
     cdef Versions* v = <Versions*>calloc(1, sizeof(Versions))

@@ -1,8 +1,4 @@
-"""How far a store's published state can be behind its group (rule 12 in docs/internals/lease-safety.md). Any thread.
-
-The *published* state is the newest committed state, which readers see. A reader *pins* that state to keep it
-from being freed.
-"""
+"""Bounds how far the published state lags behind the group (rule 12 in docs/internals/lease-safety.md). Thread-safe."""
 
 from libc.math cimport INFINITY
 from libc.stdint cimport int64_t
@@ -19,7 +15,7 @@ cdef inline double at_most_s(const Shared* shared, int64_t measured_ns) noexcept
 
 
 cdef inline double age_s(const Shared* shared) noexcept nogil:
-    """Return the most seconds by which the published state can lag behind the group; infinite if that is unknown.
+    """Return the published state's maximum lag behind the group, in seconds; infinite if that is unknown.
 
     The bound applies to a state that the caller pins after this call.
     """

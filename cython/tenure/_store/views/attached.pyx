@@ -1,4 +1,4 @@
-"""`AttachedReader`: reads a member's store from another process, without a system call. Any thread.
+"""`AttachedReader`: reads a member's store from another process, without a system call. Thread-safe.
 
 A reader maps the two files that `Exporter.admit` hands out: the store, read-only, and a *slot page*. In that page the
 reader tells the member which states it *pins* (for one lookup) and *holds* (for a snapshot), so that they are not freed.
@@ -6,8 +6,6 @@ The member honours the page for as long as it is mapped. So a reader has no `clo
 The states that a reader holds stay readable even after the member has died.
 
 Each held state occupies one *cell* of the slot page. The member may *revoke* a pin that lasts too long, but never a hold.
-The *lease* lets a leader read from local memory, and a *grant* is a follower's lease. The *lease clock* is the monotonic
-clock that measures both (_core/clock.hpp).
 
 A1 to A13 are the rules in docs/internals/design/0012-attached-processes.md.
 """
@@ -39,7 +37,7 @@ LAYOUT = zlib.crc32(f"{sizeof(SlotPage)} {sizeof(Words)} {sizeof(Shared)} {sizeo
 
 
 class Incompatible(Exception):
-    """This process cannot read the member's memory; the text says why."""
+    """This process cannot read the member's memory; the message says why."""
 
 
 cdef bint sleep_until_applied(AttachedReader reader, uint64_t index, int64_t deadline_ns) except -1:
@@ -99,7 +97,7 @@ cdef class AttachedReader(View):
             asked_ns: a reading of the lease clock from before the member was asked for the two files.
 
         Raises:
-            Incompatible: the member is of another build, or has another clock (A10 in design 0012).
+            Incompatible: the member runs a different build, or uses a different clock (A10 in design 0012).
             OSError: the files cannot be mapped, for example under a limit on address space.
         """
         if int.from_bytes(os.pread(slots_fd, 8, 0), sys.byteorder) != LAYOUT:
@@ -158,13 +156,13 @@ cdef class AttachedReader(View):
         filter_sleep(self.prefix_filter, round, min(deadline_ns, clock_monotonic_ns() + <int64_t>SLICE_NS))
         return True
 
-    @cython.annotation_typing(False)    # avoids a needless run-time check of the result against the annotation
+    @cython.annotation_typing(False)    # avoids an unnecessary run-time check of the result against the annotation
     def try_lease_read(self) -> int | None:
-        """The applied index if the member lives and its lease covers this instant, else None. Never blocks."""
+        """The applied index if the member is alive and its lease is currently valid, else None. Never blocks."""
         cdef int64_t index = reader_fence(self)
         return None if index < 0 else index
 
-    @cython.annotation_typing(False)    # avoids a needless run-time check of the result against the annotation
+    @cython.annotation_typing(False)    # avoids an unnecessary run-time check of the result against the annotation
     def try_local_read(self) -> int | None:
         """Like `try_lease_read`, but a follower's lease (grant) counts too, if all received entries are applied."""
         cdef Cover cover = reader_cover(self)
@@ -172,7 +170,7 @@ cdef class AttachedReader(View):
 
     @property
     def alive(self) -> bool:
-        """Whether the member still runs. Always False in a forked child."""
+        """Whether the member is still running. Always False in a forked child."""
         return is_ours(self) and is_alive(self.words)
 
     @property

@@ -1,10 +1,8 @@
 // The ring of `journal.pyx`: one thread writes, and any number read concurrently. A reader notices if its record was
-// overwritten. All words are atomic, so a read that overlaps a write is no data race. It yields wrong words, which the
+// overwritten. All words are atomic, so a read that overlaps a write is not a data race. It yields garbage, which the
 // reader discards.
 //
-// A *record* holds an applied log entry, for watchers; journal.pxd has the format. A *position* counts 8-byte words since
-// the journal was created. A *version* counts the store's atomic writes. To *announce* a version is to tell readers that
-// the journal is complete up to that version.
+// See journal.pxd for the format. To *announce* a version is to tell readers that the journal is complete up to it.
 #pragma once
 #include <atomic>
 #include <cstdint>

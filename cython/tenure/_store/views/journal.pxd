@@ -1,4 +1,4 @@
-# The journal: a ring of recently applied entries, for watchers. It overwrites the oldest.
+# The journal: a ring of recently applied entries, for watchers. The oldest entries are overwritten.
 #
 #     record     version before it, version after it, size of the entry in bytes, the entry; in words of 8 bytes
 #
@@ -11,8 +11,7 @@
 # number of omitted writes. That summary is added before the next record, so each record still begins at the version at which
 # the previous record ends.
 #
-# A *version* counts the store's atomic writes. A *position* counts words since the journal was created. A process's *filter*
-# has the key prefixes that the process watches (prefix_filter.hpp).
+# A *position* counts words since the journal was created.
 
 from libc.stdint cimport uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -53,7 +52,7 @@ cdef enum JournalCode:
 cdef inline uint64_t journal_bytes() noexcept nogil:
     return sizeof(Journal) + 8 * JOURNAL_WORDS + sizeof(PrefixFilter)
 
-# Returns an empty journal that starts after `version`, with one reference; null without memory. `memory` is null, or a
+# Returns an empty journal that starts after `version`, with one reference; null if out of memory. `memory` is null, or a
 # block of `journal_bytes()` that the caller owns and that outlives every reference.
 cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil
 cdef void journal_retain(Journal* j) noexcept nogil

@@ -1,10 +1,8 @@
-# A *summary* replaces an atomic write that is too large for the journal. It lists the changed keys, cut to one length.
+# A *summary* replaces an atomic write that is too large for the journal. It lists the changed keys, truncated.
 #
-#     summary    SUMMARY u8, the length u8 at which keys were cut, then the keys as strings (tree/codec.pxd), in no order
+#     summary    SUMMARY u8, the truncation length u8, then the keys as strings (tree/codec.pxd), unordered
 #
 # A watcher whose range has none of these keys continues. A watcher whose range may have one has missed a change.
-#
-# The *journal* is the ring of recent log entries that watchers read (journal.pxd). *Effects* are the changes in an entry.
 
 from libc.stdint cimport uint64_t
 
@@ -12,6 +10,6 @@ cdef enum:
     SUMMARY = 0x80              # the first byte of a summary, which tells it apart from a recorded log entry
     SUMMARY_BYTES = 1 << 18
 
-# Returns the size of the effects of the atomic write that begins at `at`, or 0 if the effects are damaged.
+# Returns the size of the effects of the atomic write that begins at `at`, or 0 if the effects are corrupt.
 # `is_watched` receives whether the effects may change a string of database 0.
 cdef uint64_t atomic_write_bytes(const char* at, const char* end, bint* is_watched) noexcept nogil

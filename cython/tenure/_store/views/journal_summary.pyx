@@ -1,8 +1,4 @@
-"""Finds which effects concern watchers, and writes and reads the summaries of large atomic writes.
-
-*Effects* are the changes in a log entry. A *summary* lists only the keys that a write has changed; see
-`journal_summary.pxd`.
-"""
+"""Finds which effects concern watchers, and writes and reads the summaries of large atomic writes."""
 
 from libc.stdint cimport uint8_t, uint32_t
 from libc.string cimport memcpy, memset
@@ -72,7 +68,7 @@ cdef bint effects_match(const char* at, const char* end, const PrefixFilter* f) 
 
 
 cdef bint add_all(Writer* w, Reader r) noexcept nogil:
-    """Add the keys that the effects change. Returns False if the effects are damaged or replace all of database 0."""
+    """Add the keys that the effects change. Returns False if the effects are corrupt or replace all of database 0."""
     cdef Change c
     memset(&c, 0, sizeof(c))
     c.kind = EFFECT_ATOMIC_WRITE
@@ -106,7 +102,7 @@ cdef uint64_t atomic_write_bytes(const char* at, const char* end, bint* is_watch
 
 cdef uint64_t summarise(const char* effects, uint64_t size, char* into) noexcept nogil:
     """Writes the summary of `effects`, at most SUMMARY_BYTES, and returns its size. Returns 0 if the effects replace all
-    of database 0, or are damaged.
+    of database 0, or are corrupt.
     """
     cdef uint32_t length = LONGEST
     cdef Writer w

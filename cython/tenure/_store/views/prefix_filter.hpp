@@ -1,7 +1,7 @@
 // The key prefixes that one process watches, as a counting Bloom filter, and the futex on which it waits for changes.
 // The thread that applies log entries tests each changed key, and wakes the process only after a match. A key may match by
 // chance, but a key with a watched prefix always matches. All zeros is an empty filter. A filter has no pointer, so two
-// processes can share it. The *journal* is the ring of recently applied entries (journal.pxd).
+// processes can share it.
 //
 // Every access is seq_cst. A watcher adds a prefix and then reads the journal; the applying thread announces a version and then
 // reads the filter. So either the watcher sees the version, or the applying thread sees the prefix. Likewise, either

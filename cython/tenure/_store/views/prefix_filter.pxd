@@ -1,6 +1,6 @@
 """The key prefixes that a process watches, and the futex on which it waits for changes; see `prefix_filter.hpp`.
 
-Any thread may call these functions.
+Thread-safe.
 """
 
 from libc.stdint cimport int64_t, uint32_t

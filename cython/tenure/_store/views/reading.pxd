@@ -1,15 +1,10 @@
-# What Python sees of a committed state: values as bytes, and whether a key has expired. Any thread that has the GIL.
+# Python's view of a committed state: values as bytes, and whether a key has expired. Thread-safe; requires the GIL.
 #
 # A `View` reads the newest committed state, in the member's process (`LocalView`) or in an attached one (`AttachedReader`).
 #
 # A key that has expired only by a member's clock is UNDECIDED: another member may still show it. The group then confirms the
 # expiry: a request that reads the key either removes the key, or finds by the group's time that it has not expired.
 # Reads with `settled` ignore the clock, and use only the time recorded in the state.
-#
-# A *pin* keeps a state readable for one lookup, and a *hold* for longer; see tree/versions.pxd.
-#
-# The *group's time* is the clock that all members share. An *attached* process maps the store of a member in another process,
-# and lists its holds in the cells of a shared *slot page* (mapping.hpp).
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic, memory_order_relaxed
@@ -52,7 +47,7 @@ cdef inline bint is_ours(View view) noexcept:
     return view.current_generation.load(memory_order_relaxed) == view.generation
 
 
-cdef View local_view(Store* store, Journal* journal)    # takes over one reference to `store` and one to `journal`
+cdef View local_view(Store* store, Journal* journal)    # takes ownership of one reference to `store` and one to `journal`
 cdef int view_check(View view, uint32_t database) except -1
 
 # Whether a key has expired. With `clock`, a key that has expired by this member's estimate of the group's time, but not by

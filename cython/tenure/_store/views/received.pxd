@@ -1,12 +1,10 @@
 # Tracks which keys a member's received log entries may change (rule 15 in docs/internals/lease-safety.md).
 #
-# A *grant* lets a follower read without asking the leader. Under a grant, a read of a key needs only those entries applied
-# that may change the key. A table has the index of the last such entry, by the key's hash. Several keys share a slot, so a
-# read may ask the leader needlessly. The loop's thread writes; any thread reads, also in an attached process.
+# Under a grant, a read only needs the entries that may change its key to be applied. A table maps the key's hash to the index
+# of the last such entry. Several keys share a slot, so a read may go to the leader unnecessarily. The loop thread writes the
+# table; any thread may read it, even in an attached process.
 #
-# A `Cover` has the applied and the received index at the moment when a reader checked its lease or grant (_core/fence.pxd).
-# The *barrier* is the index of the last entry that must be assumed to change every key. The *group's time* is the clock
-# that all members share. A reader *pins* a state to keep it from being freed.
+# The *barrier* is the index of the last entry that must be assumed to change every key.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic, memory_order_relaxed
@@ -30,7 +28,7 @@ cdef inline bint covers_key(const Shared* shared, Cover cover, Key key) noexcept
     """
     if is_whole(cover):
         return True
-    # relaxed: `barrier` and the key's slot only rise, and both were stored before the release store in
+    # relaxed: `barrier` and the key's slot only increase, and both were stored before the release store in
     # `received_publish` that `cover.received` was read from
     return cover.applied >= max(shared.barrier.load(memory_order_relaxed), slot_of(shared, key).load(memory_order_relaxed))
 
@@ -41,7 +39,7 @@ cdef inline int64_t received_time_ms(const Shared* shared) noexcept nogil:
     If a key expires by that time, another member may already have reported it as expired, whatever this machine's clock
     says (H47 in docs/internals/lease-safety.md).
     """
-    # relaxed: the time was stored before the release store in `received_publish`, and only rises
+    # relaxed: the time was stored before the release store in `received_publish`, and only increases
     return shared.received_time_ms.load(memory_order_relaxed)
 
 

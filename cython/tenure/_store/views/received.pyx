@@ -1,8 +1,4 @@
-"""Notes which keys a received entry may change, before it is committed.
-
-A key's *slot*, chosen by the key's hash, has the index of the last entry that may change that key. The *barrier* is the
-index of the last entry that must be assumed to change every key. `received.pxd` explains how readers use both.
-"""
+"""Records which keys a received entry may change, before it is committed. See `received.pxd`."""
 
 from libcpp.atomic cimport memory_order_release
 

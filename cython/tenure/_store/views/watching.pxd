@@ -1,7 +1,4 @@
-# A watcher's position in the journal; see `watching.pyx`. One thread at a time.
-#
-# The *journal* is the ring of recently applied log entries (journal.pxd). A watcher's *cursor* is (version, number): the
-# version of an atomic write, and the number of one change within that write.
+# A watcher's position in the journal; see `watching.pyx`. Not thread-safe.
 
 from libc.stdint cimport uint32_t, uint64_t
 

@@ -4,9 +4,6 @@ A cursor is (version, number): an atomic write and one of its changes. A watcher
 member, misses nothing and sees nothing twice. Most changes are in the journal with their value. For the others (an
 append, a rename, a new TTL), the value comes from the newest state. If the key has changed again since, that later change
 is reported instead.
-
-The *journal* is the ring of recently applied log entries (journal.pxd). A *view* reads one store (reading.pxd), and its
-*filter* has the key prefixes that this process watches (prefix_filter.hpp).
 """
 
 cimport cython
@@ -59,7 +56,7 @@ cdef inline bint is_new(const Watch* w, const KeyChange* one) noexcept nogil:
 
 
 cdef bint note(Watch* w, KeyChange* one, uint32_t kind, uint32_t database, Key key) noexcept nogil:
-    """Add a change to `found` if it is unseen and in the watched range. Returns False without memory."""
+    """Add a change to `found` if it is unseen and in the watched range. Returns False if out of memory."""
     if not is_new(w, one) or database != 0 or key_compare(key, w.first) < 0:
         return True
     if w.end.bytes != NULL and key_compare(key, w.end) >= 0:
@@ -164,9 +161,9 @@ class Forgotten(Exception):
 
 @cython.final
 cdef class Interest:
-    """A set of key prefixes whose changes wake this process. Changes of other keys wake it only now and then.
+    """A set of key prefixes whose changes wake this process. Changes of other keys wake it only occasionally.
 
-    To miss no change: add a prefix, read `round`, call `Watcher.take` until it returns nothing, and then pass that
+    To avoid missing changes: add a prefix, read `round`, call `Watcher.take` until it returns nothing, and then pass that
     round to `wait`.
 
     All interests of one view share a filter, and so wake each other. Any thread may wait or wake; only one thread
@@ -228,7 +225,7 @@ cdef class Interest:
 
 @cython.final
 cdef class Watcher:
-    """Watches first <= key < end (None: no upper bound) in database 0, after a cursor. One thread at a time.
+    """Watches first <= key < end (None: no upper bound) in database 0, after a cursor. Not thread-safe.
 
     With `filtered`, the watcher skips most keys that match no prefix of any `Interest` of this view.
     """

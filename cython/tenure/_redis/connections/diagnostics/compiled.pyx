@@ -1,6 +1,6 @@
-"""What a member records of its clients' commands.
+"""Diagnostics for clients' commands.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "monitors.pyx"    # MONITOR

@@ -1,4 +1,4 @@
-// A buffer of the most recent MONITOR lines, which show the commands of this member's clients. Any thread may use it.
+// A buffer of the most recent MONITOR lines, which show the commands of this member's clients. Thread-safe.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -14,10 +14,10 @@ namespace tenure {
 
 struct Monitors {
     std::mutex lock;
-    std::deque<std::string> lines;          // the oldest first
+    std::deque<std::string> lines;          // oldest first
     uint64_t first = 0;                     // the sequence number of the oldest line
     size_t bytes = 0;
-    std::atomic<uint32_t> watching{0};      // monitoring clients; without any, no line is written
+    std::atomic<uint32_t> watching{0};      // the number of monitoring clients; nothing is recorded while it is 0
     static constexpr size_t KEPT_BYTES = 8 << 20;
 };
 
@@ -42,7 +42,7 @@ inline void monitors_note(Monitors* m, const char* line, size_t size) noexcept {
 // Adds a monitoring client. Returns the sequence number of the first line that it will see.
 inline uint64_t monitors_join(Monitors* m) noexcept {
     const std::lock_guard<std::mutex> held(m->lock);
-    m->watching.fetch_add(1, std::memory_order_relaxed);    // relaxed: a command that runs meanwhile may be shown or not
+    m->watching.fetch_add(1, std::memory_order_relaxed);    // relaxed: a concurrent command may or may not be shown
     return m->first + m->lines.size();
 }
 
@@ -54,8 +54,7 @@ inline void monitors_leave(Monitors* m) noexcept {
     m->bytes = 0;
 }
 
-// Appends the lines from `*at` on to `out`, and advances `*at`. Returns false if lines were already dropped, or without
-// memory.
+// Appends the lines from `*at` on to `out`, and advances `*at`. Returns false if lines were dropped, or if out of memory.
 inline bool monitors_tell(Monitors* m, uint64_t* at, Vec<char>* out) noexcept {
     const std::lock_guard<std::mutex> held(m->lock);
     if (*at < m->first) return false;
@@ -67,7 +66,7 @@ inline bool monitors_tell(Monitors* m, uint64_t* at, Vec<char>* out) noexcept {
 }
 
 inline bool monitors_watched(const Monitors* m) noexcept {
-    return m->watching.load(std::memory_order_relaxed) != 0;  // relaxed: a new monitor sees the commands from about now on
+    return m->watching.load(std::memory_order_relaxed) != 0;  // relaxed: a new monitor need not start at an exact command
 }
 
 }  // namespace tenure

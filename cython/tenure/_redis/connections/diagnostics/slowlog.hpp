@@ -1,4 +1,4 @@
-// The most recent slow commands, for SLOWLOG. Any thread may call. Only slow commands take the lock, and briefly.
+// The most recent slow commands, for SLOWLOG. Thread-safe. Only slow commands take the lock, and briefly.
 #pragma once
 #include <cstdint>
 #include <cstring>
@@ -42,7 +42,7 @@ inline void slow_commands_clear(SlowCommands* s) noexcept {
     s->entries.clear();
 }
 
-// Appends a reply with up to `most` entries, newest first. False without memory.
+// Appends a reply with up to `most` entries, newest first. False if out of memory.
 inline bool slow_commands_tell(SlowCommands* s, size_t most, Vec<char>* out) noexcept {
     const std::lock_guard<std::mutex> held(s->lock);
     const auto put = [&](const std::string& text) { return out->append(text.data(), text.size()); };

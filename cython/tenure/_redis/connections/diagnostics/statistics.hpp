@@ -11,14 +11,14 @@
 
 namespace tenure {
 
-// For a counter with one writer: as cheap as a plain addition.
+// Increments a single-writer counter, as cheaply as a plain addition.
 inline void count_up(std::atomic<uint64_t>* counter, uint64_t by) noexcept {
     // relaxed: statistics
     counter->store(counter->load(std::memory_order_relaxed) + by, std::memory_order_relaxed);
 }
 
 enum CommandCount { COUNT_CALLS, COUNT_NS, COUNT_REJECTED, COUNT_FAILED, COMMAND_COUNTS };
-constexpr std::size_t MAX_ERROR_NAMES = 128;  // scripts can invent any number of them
+constexpr std::size_t MAX_ERROR_NAMES = 128;  // bounded because scripts can return arbitrary error names
 constexpr std::size_t MAX_ERROR_NAME_BYTES = 32;
 
 struct Statistics {
@@ -72,7 +72,7 @@ inline void statistics_error(Statistics* s, const char* text) noexcept {
     }
 }
 
-// Adds the errors of `s` to those of `sum`, which must be private to the calling thread. False without memory.
+// Adds the errors of `s` to those of `sum`, which must be private to the calling thread. False if out of memory.
 inline bool statistics_sum_errors(Statistics* s, Statistics* sum) noexcept {
     try {
         const std::lock_guard<std::mutex> held(s->lock);

@@ -38,7 +38,7 @@ cdef bint is_default_missing(Key users) noexcept nogil:
 
 
 cdef bint copy_users(ClientSide* s, Vec[char]* into) noexcept nogil:
-    """Copy all user lines, always including one for `default`. False without memory."""
+    """Copy all user lines, always including one for `default`. False if out of memory."""
     cdef const char* free_line = b"user default on nopass ~* &* +@all\n"
     cdef int32_t slot
     cdef uint64_t version
@@ -114,7 +114,7 @@ cdef bint read_user(ClientSide* s, Key name, User* into, bint* enough) noexcept 
 
 
 cdef bint tell_words(Vec[char]* out, const User* u, const char* marks) noexcept nogil:
-    """Reply with the line's words that begin with one of the marks, as one string."""
+    """Reply with the user's rules that start with a character in `marks`, as one string."""
     cdef Vec[char] text
     cdef Key line, word
     cdef bint enough = True

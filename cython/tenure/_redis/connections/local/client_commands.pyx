@@ -29,7 +29,7 @@ cdef bint name_allowed(const Key* name) noexcept nogil:
 
 
 cdef bint set_name(Client* c, const Key* name) noexcept nogil:
-    """False: refused, and the reply says so."""
+    """Set the client's name. If it is invalid, reply with an error and return False."""
     if not name_allowed(name):
         error(&c.output, b"ERR Client names cannot contain spaces, newlines or special characters.")
         return False
@@ -42,7 +42,7 @@ cdef bint set_name(Client* c, const Key* name) noexcept nogil:
 
 
 cdef bint set_library(Client* c, const Key* what, const Key* value) noexcept nogil:
-    """CLIENT SETINFO. A long value is truncated, not refused, because client libraries send it on their own."""
+    """CLIENT SETINFO. A long value is truncated, not refused, because client libraries send it automatically."""
     cdef bint is_version = is_word(what, b"lib-ver")
     cdef uint32_t size = min(value.size, <uint32_t>NAME_BYTES - 1)
     cdef int shown = <int>min(what.size, <uint32_t>64)
@@ -169,7 +169,7 @@ cdef bint is_older(const Client* c, Key seconds) noexcept nogil:
 
 
 cdef bint fits(const Client* c, const Op* op) noexcept nogil:
-    """Whether the client passes all filters, which are pairs of a name and a value. Of several ids, one has to match."""
+    """Whether the client passes all filters, which are pairs of a name and a value. Any one id may match."""
     cdef const Key* all = <const Key*>op.request
     cdef bint by_id = False, has_id = False, skips_caller = op.fanout == FANOUT_KILL
     cdef uint32_t i
@@ -213,7 +213,7 @@ cdef void visit_side(ClientSide* s, Op* op) noexcept nogil:
         if c == NULL or c.fd < 0 or not fits(c, op):
             continue
         if op.fanout == FANOUT_LIST:
-            put_client(&op.reply, c)            # without memory, the list is incomplete
+            put_client(&op.reply, c)            # if out of memory, the list is incomplete
         elif op.fanout == FANOUT_KILL and c.id == op.number:
             c.closing = True                    # the caller gets its reply first
             c.request_waits = False             # ... and its later commands are dropped
@@ -351,7 +351,7 @@ cdef bint is_on_or_off(const Key* word) noexcept nogil:
 
 
 cdef bint client(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    """False without memory."""
+    """Run a CLIENT subcommand. Returns False if out of memory."""
     cdef Vec[char]* out = &c.output
     cdef const Key* what = &arguments[1]
     cdef uint32_t least = 2, most = 2

@@ -250,7 +250,7 @@ cdef bint put_keys(Vec[char]* out, const Key* arguments, uint32_t count) noexcep
 
 cdef bint command_about_commands(
         Vec[char]* out, int32_t protocol, Share share, const Key* arguments, uint32_t count) noexcept nogil:
-    """Appends the reply. False without memory."""
+    """Appends the reply. False if out of memory."""
     cdef const Command* found
     cdef uint32_t i, known = 0
     cdef bint enough, documents

@@ -1,6 +1,6 @@
-"""The commands about a connection or this member, and the collecting of transactions.
+"""Connection and server commands, and transaction queueing.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "client_commands.pyx"      # CLIENT
@@ -12,5 +12,5 @@ include "operator_commands.pyx"    # the table of administrative commands
 include "info.pyx"                 # INFO
 include "config_commands.pyx"      # CONFIG
 include "sign_ins.pyx"             # which requests need current users
-include "session.pyx"              # PING, HELLO, AUTH, SELECT and their relatives
+include "session.pyx"              # PING, HELLO, AUTH, SELECT and related commands
 include "transactions.pyx"         # MULTI, EXEC and WATCH

@@ -1,4 +1,4 @@
-"""CONFIG GET, CONFIG SET and their relatives."""
+"""CONFIG GET, CONFIG SET and related subcommands."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t
 from libc.string cimport memcpy
@@ -67,7 +67,7 @@ cdef bint asks_for(Key pattern, const char* name) noexcept nogil:
 
 
 cdef bint has_value(const Front* f, const Key* name, Key value) noexcept nogil:
-    """Whether a setting already has this value. Programs often set it just to be sure."""
+    """Whether a setting already has this value. Programs often set values redundantly."""
     cdef const char* names[SETTINGS]
     cdef const char* texts[SETTINGS]
     cdef int64_t numbers[SETTINGS]
@@ -91,7 +91,7 @@ cdef bint is_of_group(const Key* name) noexcept nogil:
 
 
 cdef bint may_set(const Front* f, const Key* arguments, uint32_t count) noexcept nogil:
-    """A fixed setting can only be set to the value that it has."""
+    """A fixed setting can only be set to its current value."""
     cdef uint32_t i
     for i in range(2, count, 2):
         if not is_of_group(&arguments[i]) and not has_value(f, &arguments[i], arguments[i + 1]):
@@ -101,7 +101,7 @@ cdef bint may_set(const Front* f, const Key* arguments, uint32_t count) noexcept
 
 cdef uint32_t group_setting_words(const Front* f, const Key* arguments, uint32_t count, Key* words) noexcept nogil:
     """If a CONFIG request is a valid SET of settings that the group stores, fills `words` with the command for the
-    leader. Returns the number of words, or 0 for any other request.
+    leader. Returns the number of arguments, or 0 for any other request.
     """
     cdef uint32_t used = 1, i, last
     cdef int setting
@@ -146,7 +146,7 @@ cdef void read_letters(const Front* f, char* into, size_t size) noexcept nogil:
 
 
 cdef bint config(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    """False without memory."""
+    """Run a CONFIG subcommand. Returns False if out of memory."""
     cdef const Front* f = s.front
     cdef char letters[64]
     cdef ShownMemory memory

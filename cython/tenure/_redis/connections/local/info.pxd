@@ -1,10 +1,10 @@
-# INFO: the state and the statistics of this member, under the names that dashboards for Redis read. Any thread.
+# INFO: this member's state and statistics, under the names that Redis dashboards expect. Thread-safe.
 
 from libc.stdint cimport int64_t
 
 cdef struct ShownMemory:
-    # The memory settings in force, as Redis clients see them.
-    int64_t limit               # 0: none
+    # The memory settings in effect, as Redis clients see them.
+    int64_t limit               # 0 if unlimited
     const char* policy
     char databases[48]          # the evictable databases, such as "1,2"
 

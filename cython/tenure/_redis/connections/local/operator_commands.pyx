@@ -33,7 +33,7 @@ ctypedef bint (*Operation)(ClientSide* s, Client* c, const Key* arguments, uint3
 
 cdef struct Row:
     const char* name
-    const char* answer          # the reply in wire form; null: `run` answers
+    const char* answer          # the encoded reply; null if `run` produces the reply
     Operation run
 
 cdef Vec[Row] rows
@@ -41,7 +41,7 @@ memset(&rows, 0, sizeof(rows))
 
 
 cdef bint operate(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    """Runs a command that was declared as SESSION_OPERATION. False without memory."""
+    """Runs a command that was declared as SESSION_OPERATION. False if out of memory."""
     cdef const Row* row
     cdef size_t i
     for i in range(rows.size):
@@ -71,7 +71,7 @@ cdef bint wait_for_copies(ClientSide* s, Client* c, const Key* arguments, uint32
 
 
 cdef bint wait_for_disks(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    """WAITAOF: as WAIT, with the leader's own disk first."""
+    """WAITAOF: like WAIT, but the reply starts with the count for the leader's own disk."""
     cdef int64_t own, others, timeout_ms
     if not resp_integer(arguments[1].bytes, arguments[1].size, &own):
         return error(&c.output, b"ERR value is not an integer or out of range")

@@ -17,7 +17,7 @@ cdef const RoutingTips* tips_at(uint32_t number) noexcept nogil:
 
 
 cdef const RoutingTips* tips_of(const char* name) noexcept nogil:
-    """Null if the command goes to the owner of its keys, or to any node."""
+    """Return a command's tips; null if it goes to the owner of its keys, or to any node."""
     cdef uint32_t i
     for i in range(count):
         if strcmp(table[i].name, name) == 0:

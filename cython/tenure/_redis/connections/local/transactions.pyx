@@ -83,7 +83,7 @@ cdef QueueReader queue_of(const Op* op) noexcept nogil:
 
 
 cdef bint dequeue(ClientSide* s, QueueReader* q) noexcept nogil:
-    """Read the next queued command into `q`. Returns False without memory."""
+    """Read the next queued command into `q`. Returns False if out of memory."""
     q.command = s.commands + take_number(&q.r)
     q.arguments.clear()
     for _ in range(take_number(&q.r)):
@@ -129,7 +129,7 @@ cdef bint collect(ClientSide* s, Client* c, const Command* command, const Key* a
 # ---------------------------------------------------------------------------------------------------------- the reply
 
 cdef bint open_replies(Op* op, Reader* replies) noexcept nogil:
-    """Finds the reply to the client's first part. False: the transaction was not executed, or its outcome is unknown."""
+    """Finds the reply to the client's first part. False if the transaction was not executed, or its outcome is unknown."""
     if op.code != OUTCOME_OK or op.value == NULL or op.value.size < 4:
         return False
     replies[0] = reader_of(op.value.bytes(), op.value.size)
@@ -153,7 +153,7 @@ cdef bint run_deferred(ClientSide* s, Client* c, const QueueReader* q, size_t ou
     if c.output.size > output_limit and q.command.session != SESSION_SELECT:    # later parts have used that database
         return error(&c.output, b"ERR not executed: the transaction's reply is too large")
     if is_forbidden(c, row_in(s.front.store.share, q.command, &row), q.arguments.data, <uint32_t>q.arguments.size, refusal):
-        return error(&c.output, refusal)        # the user has lost the right since the command was queued
+        return error(&c.output, refusal)        # the user has lost the permission since the command was queued
     if q.command.session == SESSION_UNWATCH:
         return emit_simple(&c.output, b"OK")
     return session_execute(s, c, q.command, q.arguments.data, <uint32_t>q.arguments.size)
@@ -211,7 +211,7 @@ cdef bint track_reads(ClientSide* s, Op* op) noexcept nogil:
 
 
 cdef bint submit(ClientSide* s, Client* c, const Command* command, Transaction* t, uint64_t reply_bytes) noexcept nogil:
-    """Sends the transaction to the leader, and takes `t.queued` over. False without memory."""
+    """Sends the transaction to the leader, and takes ownership of `t.queued`. False if out of memory."""
     cdef bint marked = t.writes and c.tracking.flags & TRACKING_NOLOOP != 0
     cdef Blob* request = marked_request(s, c, t) if marked else transaction_new(
         c.protocol, &t.watched, t.watched_count, &t.parts, t.parts_count)

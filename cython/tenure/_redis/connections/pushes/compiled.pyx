@@ -1,6 +1,6 @@
-"""What clients receive unasked.
+"""Messages that the server pushes to clients.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "tracking.pyx"         # invalidations for client-side caches

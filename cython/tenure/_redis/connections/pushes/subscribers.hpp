@@ -1,4 +1,4 @@
-// Names of channels and patterns with their subscribers; see subscriptions.pxd. Lack of memory is returned, never thrown.
+// Maps channels and patterns to their subscribers; see subscriptions.pxd. Allocation failures are returned, never thrown.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -143,7 +143,7 @@ inline void listeners_each(
     }
 }
 
-// The subscriber counts of all members. Any thread: the lock is held briefly, and never on the path of a read.
+// The subscriber counts of all members. Thread-safe: the lock is held briefly, and never on the path of a read.
 struct Subscribers {
     std::mutex lock;
     std::map<std::string, std::map<uint64_t, uint32_t>> names[LISTENING_KINDS];     // by member
@@ -202,7 +202,7 @@ inline void subscribers_forget(Subscribers* a, uint64_t member) noexcept {
 
 typedef void (*ForSubscribers)(void* context, const char* name, size_t size, uint64_t count);
 
-// Counts the subscribers on one member, or with EVERY_MEMBER on all. A null `name`: for all names that have any.
+// Counts the subscribers on one member, or on all with EVERY_MEMBER. A null `name` selects every name that has subscribers.
 constexpr uint64_t EVERY_MEMBER = 0;
 
 inline void subscribers_each(

@@ -11,7 +11,7 @@ from libc.stdint cimport uint32_t, uint64_t
 from tenure._redis.connections.state.compiled cimport Client, ClientSide, Front, MemberAddress
 from tenure._store.tree.compiled cimport Key
 
-# ---- the thread of the client's side. False without memory.
+# ---- called on the client's thread. These return False if out of memory.
 
 # SUBSCRIBE and related commands. `arguments` begin with the command, and `kind` is one of `Listening`.
 cdef bint subscribe(ClientSide* s, Client* c, const Key* arguments, uint32_t count, uint32_t kind) noexcept nogil
@@ -29,9 +29,9 @@ cdef void replay_missed(ClientSide* s, Client* c) noexcept nogil
 # Announces that the leader's Redis address is now `new`.
 cdef void tell_switch(ClientSide* s, const MemberAddress* old, const MemberAddress* new) noexcept nogil
 
-# ---- the loop
+# ---- called on the loop thread
 
-cdef bint front_listen(Front* f) noexcept nogil                    # registers with the store; False without memory
+cdef bint front_listen(Front* f) noexcept nogil                    # registers with the store; False if out of memory
 # With `peer` 0, sends the changed counts to all peers. Otherwise sends all counts to that peer.
 cdef void report_subscribers(Front* f, uint64_t peer) noexcept nogil
 cdef void learn_subscribers(Front* f, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil

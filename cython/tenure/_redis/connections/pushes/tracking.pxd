@@ -3,14 +3,14 @@
 # A key is registered before it is read. The member reports keys as it applies their changes, and forgets a reported key until
 # it is read again. With BCAST nothing is registered, and every key with one of the client's prefixes is reported.
 #
-# Some reads are evaluated by the leader: those in a transaction, or behind a write of the same connection. A later change can
-# be applied here before their reply arrives, and the client would cache an outdated reply for ever. So invalidations wait
-# behind the newest such read (`Tracking.last_read`).
+# Some reads are evaluated by the leader: those in a transaction, or after a write of the same connection. A later change can
+# be applied here before their reply arrives, and the client would cache an outdated reply forever. So invalidations wait
+# for the newest such read (`Tracking.last_read`).
 #
 # NOLOOP needs to know which client made a change in the log. So the request of a NOLOOP client is sent as a transaction between
 # two *author marks*, which are messages to a reserved shard channel. Members of every release can evaluate and apply these.
 #
-# Everything runs on the thread of the client's side, except `take_author_mark`. A client that cannot be told of a change is
+# Everything runs on the thread of the client's side, except `take_author_mark`. A client that cannot be notified of a change is
 # closed, which makes it drop its cache.
 
 from libc.stdint cimport uint32_t
@@ -20,7 +20,7 @@ from tenure._redis.compiled cimport FLAG_MAY_READ, FLAG_READ, Command
 from tenure._redis.connections.state.compiled cimport TRACKING_CACHING, TRACKING_OPTIN, Client, ClientSide, Op, Transaction
 from tenure._store.tree.compiled cimport Key
 
-# ---- commands. False without memory.
+# ---- commands. These return False if out of memory.
 
 cdef bint track(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil      # CLIENT TRACKING
 cdef bint tracking_info(Client* c) noexcept nogil
@@ -45,10 +45,10 @@ cdef void release_invalidations(ClientSide* s, Client* c, Op* op) noexcept nogil
 # ---- changes
 
 cdef void invalidate_cache(ClientSide* s, Client* c) noexcept nogil
-# Once a pass: delivers what other threads have redirected to this side's clients, and limits the registered keys.
+# Called once per pass: delivers what other threads have redirected to this side's clients, and limits the registered keys.
 cdef void tracking_flush(ClientSide* s) noexcept nogil
 
 # ---- author marks
 
-# The request for a transaction, with a mark as its first and its last part. Null without memory.
+# The request for a transaction, with a mark as its first and its last part. Null if out of memory.
 cdef Blob* marked_request(const ClientSide* s, const Client* c, const Transaction* t) noexcept nogil

@@ -1,9 +1,9 @@
-"""A client's commands under way.
+"""Clients' pending commands.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
-include "polls.pyx"      # polls of prefixes
+include "polls.pyx"      # long polls on key prefixes
 include "ops.pyx"        # commands that cannot be answered at once
 include "pauses.pyx"     # CLIENT PAUSE
 include "rights.pyx"     # a client's permissions

@@ -8,8 +8,8 @@ from tenure._redis.connections.state.compiled cimport Front, Op
 # Takes over an op from its client side. The op is handed back exactly once, with its outcome, either at once or later.
 cdef void op_begin(Front* f, Op* op) noexcept nogil
 
-# Call this on the op's own thread when the op is back. Marks its client as having output, or frees the op if the client is
-# gone.
+# Call this on the op's own thread when the op returns. Marks its client as having output, or frees the op if the client has
+# disconnected.
 cdef void op_answered(Op* op) noexcept nogil
 
 # Call this after a pass has served the clients. Cancels abandoned ops, and requests a ReadIndex for the pass's reads.
@@ -27,7 +27,7 @@ cdef void ops_turn_away(Front* f) noexcept nogil
 cdef void ops_tick(Front* f, int64_t monotonic_ns) noexcept nogil
 # Whether a stopping member closes the connection instead of failing this command. Job queues such as Celery reconnect after a
 # closed connection, but exit after an error. tenure's own clients get the error, which tells them that nothing was executed.
-# Any thread.
+# Thread-safe.
 cdef bint hangs_up_at_stop(const Command* command) noexcept nogil
 # Call this when the member begins to stop. Cancels the blocked commands for which `hangs_up_at_stop` holds: their clients
 # could no longer record or acknowledge a job that they got.

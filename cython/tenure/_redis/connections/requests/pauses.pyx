@@ -38,7 +38,7 @@ cdef bint unpause(ClientSide* s, Client* c) noexcept nogil:
 
 
 cdef bint is_paused(ClientSide* s, Client* c, const Command* command) noexcept nogil:
-    """An operator can end a pause: CLIENT itself is never paused, nor is authentication."""
+    """CLIENT and authentication are never paused, so that an operator can end a pause."""
     if s.front.orders.paused_until_ns.load(memory_order_relaxed) <= s.pass_ns or command.session == SESSION_CLIENT or (
             command.session == SESSION_AUTH or command.session == SESSION_HELLO or command.session == SESSION_QUIT):
         return False

@@ -5,9 +5,9 @@
 # So writes to other keys cannot push the poll's position out of the journal. A prefix stays in the table for a while after its
 # last poll, which covers the gap between two polls, and a poll that was cancelled.
 #
-# A poll is *parked* until one of its prefixes is touched or its time is up. Then the op side fences it like a read.
+# A poll is *parked* until one of its prefixes is touched or it times out. Then the op side fences it like a read.
 
 cdef enum:
-    MAX_PREFIXES = 1024         # of one poll
+    MAX_PREFIXES = 1024         # per poll
     MAX_PREFIX_BYTES = 256
     MAX_POLL_MS = 60000

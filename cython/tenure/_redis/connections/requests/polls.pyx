@@ -18,7 +18,7 @@ from tenure._store.views.compiled cimport (
 )
 
 cdef enum:
-    MAX_TABLE = 1 << 17         # prefixes of all clients
+    MAX_TABLE = 1 << 17         # the limit on prefixes across all clients
     KEPT_NS = 15000000000       # how long a prefix stays after its last poll
     SWEEP_EVERY_NS = 5000000000
     # A poll ends once the journal has grown by this much. That gives its client a recent position, which is also valid for
@@ -28,11 +28,11 @@ cdef enum:
 cdef struct Prefix:
     Key key                     # its bytes follow the struct
     uint64_t touched            # no key with this prefix has changed after this version
-    int64_t until_ns            # later than the end of every poll that points to it
+    int64_t until_ns            # when the prefix expires; later than the deadline of every poll that uses it
 
 cdef struct Parked:
     Op* op
-    Prefix** prefixes           # as many as the op has arguments
+    Prefix** prefixes           # one per argument of the op
     uint64_t refresh_at         # the poll ends when the journal reaches this position
 
 cdef struct Polls:
@@ -264,7 +264,7 @@ cdef void begin_reply(Call* c, Front* f, Op* op) noexcept nogil:
 
 
 cdef JournalCode gather(Front* f, Op* op) noexcept nogil:
-    """Add the next changes to the reply, and advance the position. JOURNAL_READ: the page is full."""
+    """Add the next changes to the reply, and advance the position. Returns JOURNAL_READ if the page is full."""
     cdef JournalCode code = JOURNAL_READ
     cdef const KeyChange* one
     cdef size_t i
@@ -347,7 +347,7 @@ cdef void end_some(Front* f, Polls* p, OpChain* ended) noexcept nogil:
         is_gone = f.ending or count_abandoned(&one.op.abandoned)
         if not is_gone and p.has_news and has_changes(&one):
             advance(one.op, p.quiet_until)
-            gather(f, one.op)                   # now, since the journal may move on during the fence
+            gather(f, one.op)                   # collect now, since the journal may advance during the fence
         elif not is_gone and one.op.deadline_ns > f.pass_ns and one.refresh_at > journal_end(f):
             f.polls_due_ns = min(f.polls_due_ns, one.op.deadline_ns)
             p.parked.data[kept] = one
@@ -393,7 +393,7 @@ cdef int32_t poll_finish(Front* f, Op* op) noexcept nogil:
     cdef Call c
     if f.polls != NULL:
         follow(f, <Polls*>f.polls)
-    if op.version <= newest_version(f):         # after the fence, this member has every version that the group has shown
+    if op.version <= newest_version(f):         # after the fence, this member has every version that a client can have seen
         code = gather(f, op)
     if op.code == ERR_MEMORY or code == JOURNAL_NO_MEMORY:
         return ERR_MEMORY
@@ -409,7 +409,7 @@ cdef int32_t poll_finish(Front* f, Op* op) noexcept nogil:
 
 
 cdef void polls_release(Front* f) noexcept nogil:
-    """No poll may be parked."""
+    """Free the poll table. There must be no parked polls."""
     cdef Polls* p = <Polls*>f.polls
     if p == NULL:
         return

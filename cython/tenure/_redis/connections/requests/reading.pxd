@@ -1,4 +1,4 @@
-# Commands that only read, carried out on the committed state of this member, behind a fence.
+# Runs read-only commands on this member's committed state, after a fence.
 #
 # Runs on the thread that serves the client.
 
@@ -11,16 +11,16 @@ from tenure._store.tree.compiled cimport Key
 
 cdef enum Reading:
     READING_DONE = 0            # the reply is in the client's output
-    READING_ENDED = 1           # it met an expired key and must run as an atomic write; the output is unchanged
+    READING_ENDED = 1           # found an expired key, so it must run as an atomic write; the output is unchanged
     READING_MEMORY = 2
 
 cdef Reading read_here(
     ClientSide* s, Client* c, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
-# As `request_of`, with `$` in a blocking XREAD replaced by its meaning here. Such a command has always passed a fence.
+# Like `request_of`, but resolves `$` in a blocking XREAD against the local state. Such a command has always passed a fence.
 cdef Blob* request_for_leader(
     ClientSide* s, const Client* c, const Command* command, uint32_t database, const Key* arguments,
     uint32_t count) noexcept nogil
 # Estimates how many bytes of the first key's value a command could return or copy. The estimate is used only to limit how
-# much a client may have under way.
+# much a client may have in progress.
 cdef uint64_t value_bytes_of(
     ClientSide* s, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil

@@ -1,6 +1,6 @@
 """Checks a client's ACL permissions. A stored user's requests go to the leader as `tenure.as USER COMMAND...`, and
-are checked again there (_redis/commands/request.pyx). A `default` that the group does not store travels without a name, since
-leaders of earlier releases would refuse it.
+are checked again there (_redis/commands/request.pyx). If the group does not store `default`, that user's requests have no
+such prefix, since leaders of earlier releases would refuse it.
 """
 
 from libc.stdint cimport uint32_t
@@ -57,7 +57,7 @@ cdef Key user_of(const Client* c) noexcept nogil:
 
 
 cdef const Key* with_user(const User* user, const Key* arguments, uint32_t* count) noexcept nogil:
-    """Prefix the arguments with `tenure.as USER`, in a new array that the caller frees; null without memory.
+    """Prefix the arguments with `tenure.as USER`, in a new array that the caller frees; null if out of memory.
 
     Without a stored user, returns `arguments` itself.
     """
@@ -76,7 +76,7 @@ cdef const Key* with_user(const User* user, const Key* arguments, uint32_t* coun
 
 cdef Blob* request_of(
         const Client* c, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
-    """Like `request_new`, but adds the client's user, so that the leader checks its current permissions, also in scripts."""
+    """Like `request_new`, but adds the client's user, so that the leader checks its current permissions, even in scripts."""
     cdef const Key* words = with_user(c.user, arguments, &count)
     cdef Blob* request = request_new(c.protocol, database, words, count) if words != NULL else NULL
     if words != arguments:

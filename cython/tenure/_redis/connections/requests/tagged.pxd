@@ -8,8 +8,8 @@
 # tag and its reply or error. The prefixes of a poll must be sorted, and none may begin with another. A poll cancels the earlier
 # polls of its connection.
 #
-# While a connection has waits and the member knows a leader, it gets a *beat* twice a second: a push of the tag 0 and nil. A
-# stopped member's kernel keeps the connection open, so only the beats tell a long wait from a dead one.
+# While a connection has waits and the member knows a leader, the connection gets a heartbeat twice a second: a push of tag 0
+# and nil. A frozen member's kernel keeps the connection open, so only heartbeats distinguish a long wait from a dead member.
 
 from libc.stdint cimport uint32_t
 
@@ -17,7 +17,7 @@ from tenure._redis.compiled cimport Command
 from tenure._redis.connections.state.compiled cimport Client, ClientSide
 from tenure._store.tree.compiled cimport Key
 
-# Runs one of the three commands. This and the next return False without memory.
+# Runs one of the three commands. This and `tagged_drain` return False if out of memory.
 cdef bint tagged_execute(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil
 # Appends the pushes of the waits that have ended.
 cdef bint tagged_drain(ClientSide* s, Client* c) noexcept nogil

@@ -17,7 +17,7 @@ from tenure._store.views.compiled cimport WHOLE
 cdef enum:
     BEAT_NS = 500000000
     MAX_TAKE_BYTES = 4096
-    FIRST_PREFIX = 5            # among the arguments of TENURE.POLL
+    FIRST_PREFIX = 5            # the index of the first prefix in TENURE.POLL's arguments
 
 
 cdef Op* tagged_new(ClientSide* s, Client* c, OpKind kind, const Command* command, int64_t tag) noexcept nogil:
@@ -150,7 +150,7 @@ cdef void tagged_beat(ClientSide* s) noexcept nogil:
     cdef size_t i
     cdef Client* c
     s.beat_ns = s.pass_ns + BEAT_NS
-    if not s.front.orders.knows_leader.load(memory_order_relaxed):      # relaxed: a beat too many or too few does no harm
+    if not s.front.orders.knows_leader.load(memory_order_relaxed):      # relaxed: an extra or missed heartbeat is harmless
         return
     for i in range(s.clients.size):
         c = s.clients.data[i]

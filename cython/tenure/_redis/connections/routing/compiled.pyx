@@ -1,8 +1,8 @@
 """How clients find the member that serves them.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "cluster.pyx"        # CLUSTER, and keys of other groups
-include "redirection.pyx"    # when a member sends clients on
+include "redirection.pyx"    # redirects clients to another member
 include "sentinel.pyx"       # Sentinel's commands

@@ -76,7 +76,7 @@ cdef bint role_of_leader(Vec[char]* out, const Front* f, const AddressTable* tab
 
 
 cdef bint role(ClientSide* s, Client* c) noexcept nogil:
-    """The members of a store with several groups observe each other by ROLE, so their reply also has the identities."""
+    """Run ROLE. With several groups, members use ROLE to monitor each other, so their reply includes the identities."""
     if c.knows_group:
         return put_role(s, c, 4) and put_identities(s, c)
     return put_role(s, c, 0)
@@ -185,7 +185,7 @@ cdef bint check_quorum(Vec[char]* out, const AddressTable* table) noexcept nogil
 
 
 cdef bint awaits_election(ClientSide* s, Client* c, const Key* what) noexcept nogil:
-    """Clients treat "no master" as an error, so the question waits for a leader as long as a command would. A member that has
+    """Clients treat "no master" as an error, so the request waits for a leader as long as a command would. A member that has
     lost touch with the majority answers at once, so that the client asks the next one."""
     cdef const AddressTable* table = addresses_in(s.addresses)
     cdef const MemberAddress* leader = addresses_leader(table)

@@ -12,7 +12,7 @@ from tenure._net.compiled cimport Transport
 cdef struct AddressBook:
     Roster own                  # this member's address, stored without its id; empty if it serves no Redis clients
     Vec[RosterEntry] heard      # the address that each peer last announced
-    uint64_t revision           # grows with every change
+    uint64_t revision           # incremented on every change
 
 cdef struct MemberAddress:
     uint64_t id
@@ -24,9 +24,9 @@ cdef struct MemberAddress:
 cdef struct AddressTable:
     # An immutable table of addresses. Its entries follow it in memory, and `addresses_of` returns them.
     uint64_t self_id
-    uint64_t leader             # 0: none is known
-    uint32_t quorum             # of members that vote
-    uint32_t usable             # members that vote and are connected to this one, itself included
+    uint64_t leader             # 0 if unknown
+    uint32_t quorum             # the size of a quorum of voters
+    uint32_t usable             # the number of connected voters, including this member
     uint32_t count
 
 cdef RosterCode book_set_own(AddressBook* b, const char* address, size_t size) noexcept nogil
@@ -36,7 +36,7 @@ cdef void book_greet(const AddressBook* b, Transport* t, uint32_t kind, uint64_t
 cdef void book_data(AddressBook* b, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil
 cdef void book_release(AddressBook* b) noexcept nogil
 
-# Builds a `AddressTable` of the current members with known addresses, sorted by id; null without memory.
+# Builds an `AddressTable` of the current members with known addresses, sorted by id; null if out of memory.
 cdef Blob* addresses_new(const AddressBook* b, const Member* m) noexcept nogil
 cdef bint addresses_equal(Blob* one, Blob* other) noexcept nogil
 
@@ -46,6 +46,6 @@ cdef inline const AddressTable* addresses_in(Blob* table) noexcept nogil:
     return <const AddressTable*>table.bytes()
 
 cdef const MemberAddress* addresses_of(const AddressTable* table) noexcept nogil
-# Null: there is no leader, or its address is unknown.
+# Returns null if there is no leader, or its address is unknown.
 cdef const MemberAddress* addresses_leader(const AddressTable* table) noexcept nogil
 cdef bint is_connected(const Member* m, uint64_t id) noexcept nogil        # loop thread only

@@ -4,7 +4,7 @@ Each host announces its own Redis address whenever it connects to a peer. The ad
 and is never relayed. The message is a roster (`_host/state/roster.pyx`) with only the sender, so it has the same limits
 and checks. Its id is ignored: the connection identifies the sender, whose id may change.
 
-Threads that serve clients never see the book. They get immutable, reference-counted tables.
+Threads that serve clients never see `AddressBook`. They get immutable, reference-counted tables.
 """
 
 from libc.stdint cimport int32_t
@@ -22,7 +22,7 @@ cdef enum:
     ANY_ID = 1
 
 
-# ---- the book
+# ---- known addresses
 
 cdef RosterCode book_set_own(AddressBook* b, const char* address, size_t size) noexcept nogil:
     b.revision += 1

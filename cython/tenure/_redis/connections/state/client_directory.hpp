@@ -1,5 +1,5 @@
 // A member's clients by id, and a mailbox for each thread: CLIENT TRACKING can redirect invalidations to a client of another
-// thread. Any thread may call these functions.
+// thread. Thread-safe.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -17,7 +17,7 @@ struct Directory {
         uint32_t side, slot;
     };
     struct Mailbox {
-        std::vector<std::pair<uint64_t, std::string>> letters;  // each with the id of its client
+        std::vector<std::pair<uint64_t, std::string>> letters;  // (client id, message)
         std::atomic<bool> filled{false};
     };
     explicit Directory(std::size_t sides) : mailboxes(sides) {}
@@ -36,7 +36,7 @@ inline Directory* directory_new(std::size_t sides) noexcept {
 
 inline void directory_free(Directory* d) noexcept { delete d; }
 
-// False without memory.
+// False if out of memory.
 inline bool directory_add(Directory* d, uint64_t id, uint32_t side, uint32_t slot) noexcept {
     try {
         const std::lock_guard<std::mutex> held(d->lock);
@@ -61,7 +61,7 @@ inline bool directory_find(Directory* d, uint64_t id, uint32_t* side, uint32_t* 
     return true;
 }
 
-// Queues a message for the client `id`. Returns false without memory. The caller then wakes the thread of `side`.
+// Queues a message for the client `id`. Returns false if out of memory. The caller then wakes the thread of `side`.
 inline bool directory_post(Directory* d, uint32_t side, uint64_t id, const char* bytes, std::size_t size) noexcept {
     try {
         const std::lock_guard<std::mutex> held(d->lock);
@@ -74,7 +74,7 @@ inline bool directory_post(Directory* d, uint32_t side, uint64_t id, const char*
 }
 
 inline bool directory_has_mail(const Directory* d, uint32_t side) noexcept {
-    return d->mailboxes[side].filled.load(std::memory_order_relaxed);  // relaxed: the letters are read under the lock
+    return d->mailboxes[side].filled.load(std::memory_order_relaxed);  // relaxed: the messages are read under the lock
 }
 
 typedef void (*ForLetter)(void* context, uint64_t id, const char* bytes, std::size_t size);

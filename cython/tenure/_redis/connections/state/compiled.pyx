@@ -1,6 +1,6 @@
 """The structs of the Redis front end, and the helpers that all its folders share.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "addresses.pyx"    # the members' Redis addresses

@@ -32,24 +32,24 @@ struct FrontOrders {
     std::atomic<bool> is_stopping{false};           // the loop sets it when the member begins to stop
     // With several groups; see redirection.pxd. The loop sets the first two, and the last changes with the map.
     std::atomic<uint32_t> standing{0};              // a Standing
-    std::atomic<uint64_t> identity{0};              // the random id of this member's cluster; 0: it has joined none yet
+    std::atomic<uint64_t> identity{0};              // the random id of this member's cluster; 0 until it has joined one
     std::atomic<bool> is_replaced{false};
     // The last sample that INFO took for `instantaneous_ops_per_sec`.
     std::atomic<int64_t> sampled_ns{0}, sampled_commands{0}, commands_per_s{0};
 
-    // Why this member knows no leader, for INFO. The engine sets it; a longer text is cut.
+    // Why this member knows no leader, for INFO. The engine sets it; long text is truncated.
     void set_obstacle(const char* text, size_t size) noexcept {
         const std::lock_guard<std::mutex> held(obstacle_lock);
         size = std::min(size, sizeof(obstacle) - 1);
         std::memcpy(obstacle, text, size);
         obstacle[size] = 0;
     }
-    void copy_obstacle(char* out) noexcept {        // `out` has OBSTACLE_BYTES
+    void copy_obstacle(char* out) noexcept {        // `out` must hold OBSTACLE_BYTES
         const std::lock_guard<std::mutex> held(obstacle_lock);
         std::memcpy(out, obstacle, sizeof(obstacle));
     }
 
-    // The map of all groups (cluster.pxd). `set_map` takes over one reference, and `retain_map` returns one.
+    // The map of all groups (cluster.pxd). `set_map` takes ownership of one reference, and `retain_map` returns one.
     void set_map(Blob* newer) noexcept {
         {
             const std::lock_guard<std::mutex> held(map_lock);
@@ -146,7 +146,7 @@ struct SideThread {
     Queue answers;                      // Op*, each the first of a chain: the loop pushes, the thread pops
     LoopWakeup wakeup;                  // wakes the thread
     pthread_t thread;
-    bool started;                       // only for the thread that starts and joins it
+    bool started;                       // accessed only by the thread that starts and joins this one
     std::atomic<uint32_t> stopping;     // set by the loop: the thread must begin no more commands
     std::atomic<uint32_t> quiet;        // set by the thread after it saw `stopping`: it pushes no more to the inbox
     std::atomic<bool> is_drained;       // set by the thread during a graceful stop: the loop need not wait for its clients
@@ -156,7 +156,7 @@ struct SideThread {
 inline SideThread* side_thread_new() noexcept { return new (std::nothrow) SideThread{}; }
 inline void side_thread_free(SideThread* thread) noexcept { delete thread; }
 
-// What the threads hand to the loop: Op*, each the first of a chain.
+// Chains of ops (Op*) that the I/O threads pass to the loop.
 struct FrontInbox {
     Queue queue;
 };

@@ -1,4 +1,4 @@
-# Replies and errors of connection commands. Each returns False without memory.
+# Replies and errors of connection commands. Each returns False if out of memory.
 
 from libc.stdint cimport int64_t
 
@@ -11,13 +11,13 @@ cdef bint wrong_arity(Vec[char]* out, const char* name, const char* subcommand, 
 cdef bint unknown_subcommand(Vec[char]* out, const char* command, const Key* subcommand) noexcept nogil
 cdef bint is_word(const Key* argument, const char* word) noexcept nogil        # ignores case; `word` is in lower case
 
-# Pieces of a text that becomes one reply.
+# These build up the text of a single reply.
 cdef bint put_text(Vec[char]* out, const char* text) noexcept nogil
 cdef bint put_decimal(Vec[char]* out, int64_t value) noexcept nogil
 cdef bint put_field(Vec[char]* out, const char* name, int64_t value) noexcept nogil        # a line of INFO
 
 cdef Key text_key(const char* text) noexcept nogil      # without the terminating zero
-# Where the reply that begins at `at` ends, with all that is nested in it; at most `end`.
+# Returns the end of the reply that starts at `at`, including nested replies; at most `end`.
 cdef const char* reply_end(const char* at, const char* end) noexcept nogil
 cdef const char* line_end(const char* at, const char* end) noexcept nogil       # where the line at `at` ends
 # Call this after appending a push message. If `whole` is False, the message is missing or incomplete, and the connection is
