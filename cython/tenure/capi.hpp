@@ -2,13 +2,13 @@
 // "tenure._core.capsule.api". No library is linked: import tenure, fetch the table once, keep it until the process exits.
 // docs/c-interface.md is its manual.
 //
-// Rules. `tenure_import` and `tenure_fence_from_object` need the GIL (or an attached thread); everything else needs
-// neither the GIL nor a Python thread, and may be called from any thread. Reads never block. A handle is
-// reference-counted: what was taken from an object or retained is released once. It may outlive the store and the
-// engine, and survives a fork; then it answers TENURE_ASK.
+// Rules. `tenure_import` and `tenure_fence_from_object` need the GIL (or an attached thread); everything else needs neither
+// the GIL nor a Python thread, and may be called from any thread. Reads never block. A handle is reference-counted: release
+// it once for each `from_object` or `retain`. It is safe to use after the store and the engine are gone, or after a fork;
+// reads then return TENURE_ASK.
 //
 // Versions. `version` changes when a function changes its meaning; functions are only ever added at the end, and
-// `size_bytes` tells how far the table of the installed tenure reaches.
+// `size_bytes` is the size of the installed version's table.
 #pragma once
 #include <Python.h>
 
@@ -18,7 +18,7 @@
 #define TENURE_CAPI_NAME "tenure._core.capsule.api"
 #define TENURE_CAPI_VERSION 1u
 
-#define TENURE_ASK (-1)      // memory cannot answer now: call `store.get` with the GIL
+#define TENURE_ASK (-1)      // cannot be served from local memory now: call `store.get` with the GIL
 #define TENURE_MISSING (-2)  // the key has no value
 
 typedef struct tenure_fence tenure_fence;  // opaque
@@ -41,7 +41,7 @@ typedef struct tenure_capi {
 // The table, once tenure_import succeeded in this translation unit.
 static const tenure_capi* tenure_api = NULL;
 
-// 0, or -1 with an exception set (ImportError also for a table that is too old).
+// Returns 0, or -1 with an exception set (ImportError if the installed table is too old).
 static inline int tenure_import(void) {
     PyObject* module = PyImport_ImportModule("tenure._core.capsule");
     if (module == NULL) return -1;

@@ -21,11 +21,11 @@ cdef extern from "tenure/capi.hpp":
         TENURE_ASK
         TENURE_MISSING
 
-    # With the GIL.
+    # These need the GIL.
     int tenure_import() except -1
     tenure_fence* tenure_fence_from_object(object fence) except NULL
 
-    # Any thread, without the GIL; reads never block.
+    # These are thread-safe and do not need the GIL. Reads never block.
     tenure_fence* tenure_fence_retain(tenure_fence* handle) noexcept nogil
     void tenure_fence_release(tenure_fence* handle) noexcept nogil
     int64_t tenure_fence_try_lease_read(tenure_fence* handle) noexcept nogil

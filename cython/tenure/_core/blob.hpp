@@ -78,7 +78,7 @@ inline Blob* blob_block_add(BlobBlock* block, const char* bytes, uint32_t size) 
     return blob;
 }
 
-// Releases one reference to the block: the creator's, or that of a blob. The last release frees the block.
+// Releases the creator's or a blob's reference to the block. The last release frees the block.
 inline void blob_block_release(BlobBlock* block) noexcept {
     // acq_rel: whatever any thread did before dropping its reference happens before the memory is freed
     if (block != nullptr && block->references.fetch_sub(1, std::memory_order_acq_rel) == 1) std::free(block);

@@ -11,7 +11,7 @@ cdef extern from "tenure/_core/blob.hpp" namespace "tenure" nogil:
         char* bytes() noexcept
 
     const size_t BLOB_HEADER_BYTES "sizeof(tenure::Blob)"
-    Blob* blob_new(const char* bytes, size_t size) noexcept     # null: no memory, or a size beyond 32 bits
+    Blob* blob_new(const char* bytes, size_t size) noexcept     # null if out of memory or if the size exceeds 32 bits
     # Copies `written` into a new blob. Returns null if `blob_new` would, or if `written.failed` is set.
     Blob* blob_copy(const Vec[char]* written) noexcept
     # `blob_begin` allocates a blob of `size` bytes and points the writer `out` at them. `blob_finish` returns the blob if
@@ -27,6 +27,7 @@ cdef extern from "tenure/_core/blob.hpp" namespace "tenure" nogil:
     const size_t BLOB_OVERHEAD_BYTES
     cdef cppclass BlobBlock:
         pass
-    BlobBlock* blob_block_new(size_t capacity) noexcept  # each blob needs BLOB_OVERHEAD_BYTES plus its size; null: no memory
+    # Each blob needs BLOB_OVERHEAD_BYTES plus its size. Returns null if out of memory.
+    BlobBlock* blob_block_new(size_t capacity) noexcept
     Blob* blob_block_add(BlobBlock* block, const char* bytes, uint32_t size) noexcept
-    void blob_block_release(BlobBlock* block) noexcept          # releases the creator's reference; null is fine
+    void blob_block_release(BlobBlock* block) noexcept          # releases the creator's reference; accepts null

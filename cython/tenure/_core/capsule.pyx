@@ -1,9 +1,6 @@
 """The table behind `tenure.capi`: one static struct of functions, published as the capsule `api`.
 
 It is filled at import and constant afterwards, so any thread may use it until the process exits.
-
-A *fence* is the check of the lease before a read from local memory (fence.pxd). A *read handle* is what a C caller holds to
-make that check (read_source.hpp).
 """
 
 from cpython.pycapsule cimport PyCapsule_New
@@ -37,7 +34,7 @@ cdef ReadHandle handle_of(object source):
     """
     if isinstance(source, Fence):
         return ReadHandle(ReadSource(source))
-    # `Coordinator.fence` is such an object: it comes with its own handle, which closes together with the fence
+    # e.g. `Coordinator.fence`, whose own handle is closed together with the fence
     if isinstance(source, ClosableFence) and source.read_handle is not None:
         return source.read_handle
     if not hasattr(type(source), "_read_handle"):

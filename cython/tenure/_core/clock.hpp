@@ -1,6 +1,6 @@
 // The lease clock: monotonic, counting while the machine is suspended (CLOCK_BOOTTIME on Linux), in nanoseconds.
-// Any thread. A clock that cannot be read gives 0, and no lease is valid at 0. The wall clock has a separate function,
-// so that the two clocks cannot be mixed up.
+// Thread-safe. A failed clock read returns 0, and no lease is valid at 0. The wall clock has a separate function, so that the
+// two clocks cannot be mixed up.
 #pragma once
 #include <time.h>
 
@@ -27,13 +27,13 @@ inline int64_t clock_read_ns(int source) noexcept {
     return static_cast<int64_t>(t.tv_sec) * 1000000000 + t.tv_nsec;
 }
 
-// Nanoseconds of the lease clock; 0 when it cannot be read.
+// Returns the lease clock in nanoseconds, or 0 if it cannot be read.
 inline int64_t clock_now_ns() noexcept {
     // relaxed: the clock id guards no other data, and only tests change it
     return clock_read_ns(clock_source.load(std::memory_order_relaxed));
 }
 
-// Nanoseconds of the clock that timeouts are measured by; futex and condition waits use the same one.
+// The clock used for timeouts, futex waits and condition waits, in nanoseconds.
 inline int64_t clock_monotonic_ns() noexcept { return clock_read_ns(CLOCK_MONOTONIC); }
 
 // CLOCK_MONOTONIC as of the kernel's last tick: at most a few milliseconds old, and five times cheaper to read.

@@ -1,4 +1,4 @@
-# The lease clock (suspend-aware, monotonic), the clock of timeouts, and the wall clock. Any thread; see `clock.hpp`.
+# The lease clock (suspend-aware, monotonic), the timeout clock and the wall clock. Thread-safe; see `clock.hpp`.
 
 from libc.stdint cimport int64_t
 from libcpp.atomic cimport atomic
@@ -10,7 +10,7 @@ cdef extern from "tenure/_core/clock.hpp" namespace "tenure" nogil:
     atomic[int] clock_source
 
     int64_t clock_now_ns() noexcept                       # the lease clock; 0 if unreadable, and no lease is valid at 0
-    int64_t clock_monotonic_ns() noexcept                 # the clock of timeouts and waits
+    int64_t clock_monotonic_ns() noexcept                 # for timeouts and waits
     int64_t clock_monotonic_coarse_ns() noexcept          # CLOCK_MONOTONIC, cheaper but up to a few milliseconds old
     int64_t clock_wall_ms() noexcept                      # milliseconds since 1970; 0 = cannot be read
     int64_t clock_granularity_ns() noexcept               # the resolution of the lease clock; 0 = unknown

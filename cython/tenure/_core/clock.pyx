@@ -1,6 +1,6 @@
 """The lease clock for Python: CLOCK_BOOTTIME on Linux, which keeps counting while the machine is suspended.
 
-Any thread may call anything here. Nothing raises: a clock that cannot be read gives 0, and no lease is valid at 0.
+All functions are thread-safe and never raise. A failed clock read returns 0, and no lease is valid at 0.
 """
 
 from libcpp.atomic cimport memory_order_relaxed
@@ -14,7 +14,7 @@ def now_ns() -> int:
 
 
 def granularity_ns() -> int:
-    """The smallest step of the lease clock in nanoseconds; 0 when it is unknown."""
+    """The resolution of the lease clock in nanoseconds; 0 when it is unknown."""
     return clock_granularity_ns()
 
 
@@ -24,6 +24,6 @@ def wall_ms() -> int:
 
 
 def _set_source(int clock_id) -> None:
-    """For tests: leases and fences read another clock. An id the kernel does not know makes every reading fail."""
+    """Switch leases and fences to another clock, for tests. An invalid id makes every clock read fail."""
     # relaxed: the clock id guards no other data
     clock_source.store(clock_id, memory_order_relaxed)

@@ -1,4 +1,4 @@
-// CRC-32C (Castagnoli), the checksum of log batches and of frames. Pure functions: any thread, no state. The
+// CRC-32C (Castagnoli), the checksum of log batches and of frames. Pure and thread-safe. The
 // processor's CRC instruction is used if a run-time check finds it; otherwise tables are used. Seeds chain:
 // crc32c(crc32c(s, a), b) is crc32c(s, a followed by b), and the seed of a standalone checksum is 0.
 #pragma once

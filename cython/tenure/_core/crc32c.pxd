@@ -1,4 +1,4 @@
-"""CRC-32C over bytes, by the processor's instruction where it has one. Any thread; the seed of a fresh checksum is 0."""
+"""CRC-32C, hardware-accelerated where available. Thread-safe. Use seed 0 to start a new checksum."""
 
 from libc.stdint cimport uint32_t
 

@@ -2,9 +2,6 @@
 
 `fence.pxd` has the check itself. Any thread may call these wrappers. They keep the GIL on purpose, because the check costs
 less than releasing it.
-
-A *lease* is the leader's right to answer reads from its own memory until an expiry. A *grant* is a lease that the leader
-gives to a follower (_raft/granting.pyx).
 """
 
 cimport cython
@@ -32,7 +29,7 @@ cdef class Fence:
 
     @cython.annotation_typing(False)                      # avoids a run-time check of the result's type
     def try_lease_read(self) -> int | None:
-        """The applied index when the lease covers this instant, else None. Never blocks.
+        """Return the applied index if the lease is valid now, or None otherwise. Never blocks.
 
         What the calling thread reads afterwards is linearizable if it is at least as new as that index. The result holds
         only for the read that made this check; a read that begins later must check again.

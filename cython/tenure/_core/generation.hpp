@@ -23,8 +23,8 @@ inline bool generation_open() noexcept {
     return pthread_atfork(nullptr, nullptr, [] { generation_word->store(0); }) == 0;
 }
 
-// Returns this process's generation, and assigns one on the first call in each process. The generation is above 0, and
-// above those of the process's ancestors, because a forked child inherits `counter` and counts on.
+// Returns this process's generation, and assigns one on the first call in each process. The generation is above 0, and above
+// those of the process's ancestors, because a forked child inherits `counter` and keeps incrementing it.
 inline uint64_t generation_now() noexcept {
     static std::atomic<uint64_t> counter{0};
     uint64_t wiped = 0;

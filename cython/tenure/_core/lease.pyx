@@ -2,9 +2,6 @@
 
 Any thread may call any method; each uses only atomic operations on the word, and never blocks. The object is a pointer,
 set once, to memory that it shares with engines and fences and that lives as long as the last of them.
-
-The *lease word* is one atomic that holds the lease's expiry and its *generation*, a counter that each invalidation advances
-(lease.pxd). The *lease clock* is the monotonic clock that keeps counting during a suspend (clock.hpp).
 """
 
 cimport cython
@@ -12,7 +9,7 @@ cimport cython
 
 @cython.final
 cdef class Lease:
-    """A right to serve reads locally until an instant of the lease clock (`tenure._core.clock.now_ns`).
+    """A right to serve reads locally until a given time on the lease clock (`tenure._core.clock.now_ns`).
 
     Safe to share between threads. A forked child finds every lease closed.
     """
@@ -33,11 +30,11 @@ cdef class Lease:
         return lease
 
     def valid(self) -> bool:
-        """Whether the lease covers this very instant; False when the clock cannot be read."""
+        """Whether the lease is valid now. False if the clock cannot be read."""
         return lease_valid(self.word, clock_now_ns())
 
     def valid_at(self, int64_t now_ns) -> bool:
-        """Whether the lease covers `now_ns` (nanoseconds of the lease clock). The instant of the expiry is not covered."""
+        """Whether the lease is valid at `now_ns` on the lease clock. The expiry time is exclusive."""
         return lease_valid(self.word, now_ns)
 
     def extend(self, int64_t until_ns, uint32_t generation) -> bool:
@@ -67,12 +64,12 @@ cdef class Lease:
 
     @property
     def expiry_ns(self) -> int:
-        """The instant of the lease clock at which the lease ends, in nanoseconds; 0 without a lease."""
+        """The expiry time on the lease clock, in nanoseconds, or 0 if there is no lease."""
         return lease_expiry_ns(self.word)
 
     @property
     def remaining_ns(self) -> int:
-        """Nanoseconds for which the lease still holds; 0 when it does not."""
+        """The remaining lease time in nanoseconds, or 0 if the lease is not valid."""
         cdef int64_t now_ns = clock_now_ns()
         cdef int64_t expiry_ns = lease_expiry_ns(self.word)
         return expiry_ns - now_ns if 0 < now_ns < expiry_ns else 0

@@ -40,7 +40,7 @@ cdef void queue_close(Queue* queue) noexcept nogil
 # Consumer only. Whether the queue is closed and every item has been popped.
 cdef bint queue_drained(Queue* queue) noexcept nogil
 
-# Counts the items in the queue, including pushes under way. Any thread; exact only while no thread pushes or pops.
+# Counts the items in the queue, including pushes in progress. Thread-safe, but exact only while no thread pushes or pops.
 cdef inline size_t queue_size(Queue* queue) noexcept nogil:
     # relaxed: statistics; an inconsistent pair of loads is clamped to the valid range
     cdef uint64_t head = queue.head.load(memory_order_relaxed)

@@ -1,11 +1,9 @@
-// Counts the reads that a lease or a grant has covered (hits), and those that had to ask a quorum (misses). Any thread.
+// Counts the reads that a lease or a grant has covered (hits), and those that had to ask a quorum (misses). Thread-safe.
 // Zeroed memory is a valid state.
 //
 // An atomic increment would add a tenth to the cost of a read, so a hit is counted by a load and a store. Under the GIL
 // that is exact. Without the GIL, each thread counts in one of several cache lines (stripes), and two threads that share a
 // stripe may lose a count.
-//
-// A *grant* is a lease that the leader gives to a follower (_raft/granting.pyx).
 #pragma once
 #include <Python.h>
 #include <sys/syscall.h>

@@ -1,10 +1,9 @@
 """`ReadSource` and `ReadHandle`: the Python owners of what the C interface reads from, and the reads themselves.
 
-Any thread. A handle refers to no Python object, so it can be used and released without the GIL. The `ReadSource` keeps
-the memory of its target alive, and waits for the reads under way before it drops that memory.
+Thread-safe. A handle refers to no Python object, so it can be used and released without the GIL. The `ReadSource` keeps
+the memory of its target alive, and waits for the reads in progress before it drops that memory.
 
-A *target* is what is read: a member's lease, applied index and keys (read_source.hpp). A *fence* is the check of the lease
-before a read from local memory (fence.pxd). TENURE_ASK tells a C caller that the read cannot be answered from local memory.
+TENURE_ASK tells a C caller that the read cannot be answered from local memory.
 """
 
 cimport cython
@@ -97,7 +96,7 @@ cdef class ReadHandle:
 
 
 cdef Handle* retain(Handle* handle) noexcept nogil:
-    """This and the functions below are those of the C interface, which `capsule.pyx` exports.
+    """This and the functions below implement the C interface, which `capsule.pyx` exports.
 
     They must be compiled in this folder. They detect a fork through `generation_word` (generation.hpp), of which each
     extension module has its own copy.

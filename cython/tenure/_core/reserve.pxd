@@ -1,7 +1,6 @@
-# Keeps a reserve of file descriptors, so that connections cannot use up those that the member's files need. Any thread.
+# Keeps a reserve of file descriptors, so that connections cannot use up those that the member's files need. Thread-safe.
 #
-# A connection's `Rank` says how much it matters: lower ranks are refused first. An *attached* process reads the shared memory
-# of a member on the same machine.
+# A connection's `Rank` is its priority: lower ranks are refused first.
 
 cdef enum Rank:
     RANK_EXTRA = 0      # an optional connection: the connecting process also works without it

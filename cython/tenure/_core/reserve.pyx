@@ -1,7 +1,7 @@
 """Decides when a listener refuses a connection for lack of descriptors.
 
 The kernel assigns the lowest free descriptor number. So the highest numbers stay free if listeners close every connection
-that gets one, and nothing needs to be counted. The less a connection matters, the earlier it is refused.
+that gets one, and nothing needs to be counted. Low-priority connections are refused first.
 """
 
 from libc.stdint cimport uint64_t

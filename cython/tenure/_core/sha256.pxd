@@ -1,4 +1,4 @@
-# SHA-256 (FIPS 180-4) and HMAC (FIPS 198-1). Any thread; nothing is allocated.
+# SHA-256 (FIPS 180-4) and HMAC (FIPS 198-1). Thread-safe; nothing is allocated.
 
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 

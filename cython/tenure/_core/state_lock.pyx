@@ -9,9 +9,6 @@ greenlet or a task.
 One compiled call takes the lock, runs the reader's function and releases the lock. No signal handler can run between those
 steps, so nothing leaves the lock held. The lock is reentrant: a nested read is not counted, and proceeds even if the bit is
 set.
-
-A *fence* is the check of the lease before a read from local memory (fence.pxd). A *grant* is a lease that the leader gives
-to a follower (_raft/granting.pyx).
 """
 
 cimport cython
@@ -231,13 +228,13 @@ cdef class LeasedRead:
     def read(self, function, *, timeout=None, max_age=None):
         """Return `function(machine)` for a current state between two commands. The result is linearizable.
 
-        Under a lease or a grant, no message is sent. Readers run beside each other, but no command is applied until
-        the function returns. So keep it short, and let it return a copy of anything that commands change. A `read`
-        inside the function sees the same state.
+        Under a lease or a grant, no message is sent. Readers run concurrently, but no command is applied until the function
+        returns. So keep it short, and let it return a copy of anything that commands change. A `read` inside the function
+        sees the same state.
 
         Args:
             function: a plain function that takes the state machine and does not change it. It is called once.
-            timeout: seconds to wait before the function is called; None: the engine's own limit.
+            timeout: seconds to wait for the function to be called, or None for the engine's default.
             max_age: seconds by which the state may be behind the group, so that a follower need not ask the leader.
 
         Raises:

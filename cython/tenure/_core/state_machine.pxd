@@ -3,8 +3,7 @@
 # The functions run on the applying thread, one at a time, unless noted otherwise. The dump and load functions are optional,
 # all or none. A machine without them takes no snapshots, so its group's log is never compacted.
 #
-# The *host* (_host/) is the code that runs a member: its threads, disk and network. A *dump* serializes the machine's state
-# for a snapshot. A *load* rebuilds a state from a dump's bytes.
+# A *dump* serializes the machine's state for a snapshot. A *load* rebuilds a state from a dump's bytes.
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -22,9 +21,9 @@ cdef enum MachineCode:
 
 cdef struct StateMachine:
     void* self
-    # Applies one committed command, deterministically. `result` (never null) receives a new blob or null; the caller
-    # releases the blob. Returns False when the machine cannot go on (no memory): the member fails, and this entry counts as
-    # not applied.
+    # Applies one committed command, deterministically. `result` (never null) receives a new blob or null; the caller releases
+    # the blob. Returns False when the machine cannot continue (out of memory): the member fails, and this entry counts as not
+    # applied.
     bint (*apply)(void* self, uint64_t index, uint64_t term, const char* command, uint32_t size, Blob** result) noexcept nogil
     # A hash of everything applied so far. It is equal on all members at the same index.
     uint64_t (*hash)(void* self) noexcept nogil

@@ -3,8 +3,6 @@
 A subclass fills in `machine`. A host's constructor calls `take` to get ownership of the functions and their state. The
 object may live on as the Python interface to that state, but it runs and releases nothing afterwards. Any Python thread may
 use it. If two hosts try to take the same machine, only one gets it, with or without a GIL.
-
-The *host* (_host/) is the code that runs a member: its threads, disk and network.
 """
 
 cimport cython

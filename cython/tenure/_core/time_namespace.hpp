@@ -1,14 +1,12 @@
 // Reads the lease clock's offset in this process's time namespace. Two processes on one machine see the same lease clock
-// only if their offsets are equal. Any thread.
-//
-// The *lease clock* is the monotonic clock that keeps counting during a suspend (clock.hpp).
+// only if their offsets are equal. Thread-safe.
 #pragma once
 #include <cstdint>
 #include <cstdio>
 
 namespace tenure {
 
-// By how much this process's time namespace shifts the lease clock; 0 if the kernel has no such namespaces.
+// Returns the offset, or 0 if the kernel has no time namespaces.
 inline int64_t clock_offset_ns() noexcept {
     long long seconds = 0, nanoseconds = 0;
     if (FILE* file = std::fopen("/proc/self/timens_offsets", "re")) {

@@ -8,9 +8,6 @@ otherwise it never will. A proposal is also lost once an entry of a later term c
 A compiled machine is applied here, on the host's loop thread. A machine in Python is applied by a thread of its own
 (`python_machine.pyx`), whose results come back through `member_applied`.
 
-A *pass* is one iteration of the host's loop (`loop.pyx`). A *Ready* is one batch of work from the Raft core. *Gauges* are
-the numbers that a member publishes to other threads (`gauges.pxd`).
-
 Only the host's loop thread calls these functions, without the GIL.
 """
 
@@ -38,7 +35,7 @@ from tenure._raft.state cimport Raft
 from tenure._raft.types cimport ENTRY_NORMAL, ERR_MEMORY, OK, Entry, entry_bytes, is_change
 
 cdef enum:
-    MAX_WRITES_IN_FLIGHT = 1024     # the most log writes of one member that may wait for the disk
+    MAX_WRITES_IN_FLIGHT = 1024     # the limit on one member's pending log writes
     ENTRY_COSTS_BYTES = 256         # the memory overhead of an entry, in addition to its command
     ENTRIES_PER_CLOCK_READING = 64
 
@@ -127,11 +124,11 @@ cdef inline int32_t count_voters(const Raft* r) noexcept nogil:
 
 
 cdef void store_commit(Member* m, uint64_t applied) noexcept nogil:
-    """Write the commit index, which otherwise is written only together with something else.
+    """Write the commit index, which is normally only piggybacked on other writes.
 
-    Call when voters have left. A start that does not know that their removal is committed would wait for their votes.
+    Call this after voters are removed. Otherwise, after a restart, this member would still wait for their votes.
     """
-    cdef WriteJob* job = <WriteJob*>calloc(1, sizeof(WriteJob))     # its number is 0: it belongs to no Ready
+    cdef WriteJob* job = <WriteJob*>calloc(1, sizeof(WriteJob))     # `number` stays 0, as the job belongs to no Ready
     cdef int64_t now_ns = clock_monotonic_ns()
     if job == NULL:
         return

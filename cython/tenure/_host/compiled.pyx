@@ -1,6 +1,6 @@
 """The host: the loop that runs members, and connects them to disks, peers and callers.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are listed in dependency order.
 """
 
 include "apply.pyx"          # the apply loop

@@ -7,8 +7,7 @@
 # All functions run on the loop thread, with these exceptions: `start` runs before the loop, `close` and `free` after it,
 # and `let_go` in a forked child.
 #
-# A *front end* is a protocol server, such as the one for Redis clients. A *pass* is one iteration of the host's loop
-# (`loop.pyx`). The *forwarder* takes commands to the leader (`forwarder.pxd`).
+# A *front end* is a protocol server, such as the one for Redis clients.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -34,7 +33,7 @@ cdef struct HostContext:
     Transport* transport
 
 cdef struct FrontCalls:
-    void* self                  # the front end's state, passed to each callback; null: no front end
+    void* self                  # the front end's state, passed to each callback; null = no front end
     # Starts the front end's threads. Called before the host's loop starts. Returns 0 or an errno.
     int (*start)(void* self) noexcept nogil
     void (*on_event)(void* self, uint64_t token, uint32_t events) noexcept nogil
@@ -44,7 +43,7 @@ cdef struct FrontCalls:
     # Sends replies, after entries were applied. Returns whether more work is ready at once.
     bint (*flush)(void* self) noexcept nogil
     void (*tick)(void* self, int64_t monotonic_ns) noexcept nogil
-    # returns when `tick` is next needed (CLOCK_MONOTONIC); 0: at once, INT64_MAX: no tick is needed
+    # returns when `tick` is next needed (CLOCK_MONOTONIC); 0 = at once, INT64_MAX = no tick is needed
     int64_t (*due_ns)(const void* self) noexcept nogil
     void (*reached)(void* self, uint64_t peer) noexcept nogil           # called when a connection to `peer` has opened
     # Handles a data frame from this front end's counterpart on `peer`. `kind` is the front end's own frame kind, 0 to

@@ -1,7 +1,4 @@
 # The structs of a host. Except for `shared`, only the loop thread uses them while it runs.
-#
-# A *host* runs the threads, sockets and log of a process's members, one member for each Raft group. A *pass* is one iteration
-# of the host's loop (`loop.pyx`). A *tick* is the loop's periodic timer.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -17,13 +14,13 @@ from tenure._net.compiled cimport Transport
 from tenure._storage.compiled cimport Directory, Wal
 
 cdef enum:
-    MAX_GROUPS = 1024          # the most Raft groups on one host
+    MAX_GROUPS = 1024          # per host
 
 cdef struct HostConfig:
     int64_t tick_ns
     int64_t stall_limit_ns
     int64_t shutdown_limit_ns   # how long a graceful stop may take
-    int64_t busy_poll_ns        # for how long the loop polls for work before it sleeps; 0: not at all
+    int64_t busy_poll_ns        # how long the loop polls for work before it sleeps; 0 disables polling
     # After an upgrade, the leader logs a new kind of store change only once all members have run, for this long, a
     # version of tenure that knows that kind.
     int64_t trial_ns

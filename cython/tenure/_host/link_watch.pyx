@@ -1,4 +1,4 @@
-"""Passes what the transport notices about a link on to the groups and to the peer."""
+"""Forwards the transport's link events to the groups and to the peer."""
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -13,7 +13,7 @@ from tenure._raft.types cimport LEADER
 
 
 cdef void link_disconnected(void* context, uint64_t peer) noexcept nogil:
-    """A callback of the transport (`_net/transport_state.pxd`), like the next two. `context` is the host."""
+    """Cancel a disconnected peer's requests. This is a transport callback, and `context` is the host."""
     cdef Host* host = <Host*>context
     cdef size_t group
     for group in range(host.replicas.size):
@@ -32,7 +32,7 @@ cdef void link_connected(Host* host, uint64_t peer) noexcept nogil:
 
 
 cdef void note_progress(Host* host, uint64_t peer, bint only_as_leader) noexcept nogil:
-    """All groups share the connection, so a frame of one delays the heartbeats of all."""
+    """Report progress to every group: they share the connection, so one large frame delays all their heartbeats."""
     cdef Raft* raft
     cdef size_t group
     peer_info_progressed(&host.peer_infos, peer, clock_monotonic_ns())
@@ -50,7 +50,7 @@ cdef void link_progressed(void* context, uint64_t peer) noexcept nogil:
 
 cdef void link_progress_reported(Host* host, uint64_t peer) noexcept nogil:
     """Handles a DATA_PROGRESS frame."""
-    # A follower needs no report: the leader's heartbeats arrive as freely as the report did.
+    # Followers ignore the report: if it got through, so do the leader's heartbeats.
     note_progress(host, peer, True)
 
 
@@ -63,11 +63,9 @@ cdef bint has_stopped_replying(const Host* host, const Raft* raft, const Progres
 
 
 cdef void link_check_followers(Host* host, int64_t monotonic_ns) noexcept nogil:
-    """Call about once a second. Cancels the blocked copies of the followers that have long stopped replying to this
-    leader.
-    """
-    # A follower of an earlier release does not notice that the leader's connection is silent, and keeps greeting. A job
-    # that was popped for it would never arrive.
+    """Cancel the blocked requests of followers that have been unresponsive for a long time. Call about once a second."""
+    # A follower on an earlier release does not detect a silent connection from the leader, and keeps sending greetings. A job
+    # popped for that follower would be lost.
     cdef const Raft* raft
     cdef size_t group, i
     for group in range(host.replicas.size):

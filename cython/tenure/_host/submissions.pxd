@@ -1,8 +1,6 @@
 # Submissions: the requests that other threads make to a host's loop.
 #
-# The comment of each kind names the fields of `Submission` that the kind uses, or its answer. A *grant* is the leader's
-# permission for a follower to read locally. A Python state machine begins a new *generation* whenever it restores a snapshot
-# (`python_machine.pyx`).
+# The comment on each kind describes the `Submission` fields that it uses, or its answer.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
@@ -45,7 +43,7 @@ cdef enum SubmissionKind:
     SUBMIT_RAISED = 31
     SUBMIT_DUMPED = 32          # `dump`: a Python machine's state at index `argument`; null if the snapshot failed
     SUBMIT_HASHED = 33          # `hash`: the hash of a Python machine's state at index `argument`
-    # Whether the dump at index `argument` can be loaded. The report holds in every generation.
+    # Whether the dump at index `argument` can be loaded. Accepted regardless of `generation`.
     SUBMIT_CHECKED = 34
 
 cdef enum MachineFlag:
@@ -78,8 +76,8 @@ cdef struct Submission:
 # Queues a submission, from any thread. Returns False if the queue is full or the host is closed; the caller then keeps
 # ownership.
 cdef bint host_submit(Host* host, Submission* submission) noexcept nogil
-# The same, but the caller wakes the loop.
+# Like `host_submit`, but leaves it to the caller to wake the loop.
 cdef bint host_enqueue(Host* host, Submission* submission) noexcept nogil
-# Queues a Python state machine's report. A closed host accepts it until the loop has ended, since accepted calls wait for it.
+# Queues a Python state machine's report. Accepted even after `close`, until the loop exits, because pending calls need it.
 cdef PushResult host_report(Host* host, Submission* submission) noexcept nogil
 cdef void submission_free(Submission* submission) noexcept nogil

@@ -1,8 +1,7 @@
-# A growable run of bytes that is written at its end and consumed at its front. A zeroed struct is an empty one.
+# A growable FIFO byte buffer. A zeroed struct is an empty buffer.
 #
-# Consuming moves an index, never bytes. What is left moves to the start of the memory only when room is needed and at least as
-# much has been consumed as is left, so that every byte is moved at most once for a byte consumed. One thread at a time. Nothing
-# here throws: no room (a bound, or no memory) is a null pointer.
+# Consuming only advances an index. The buffer is compacted only when it needs space and at least as many bytes have been
+# consumed as remain, so copying is amortized O(1) per byte. Not thread-safe. Failures are reported as null pointers.
 
 
 cdef struct Buffer:
@@ -12,9 +11,8 @@ cdef struct Buffer:
     size_t capacity             # begin <= end <= capacity
 
 
-# Reserves `count` (not 0) more bytes at the end. Null if that would exceed `limit`, or without memory.
+# Reserves `count` (not 0) more bytes at the end. Returns null if that would exceed `limit`, or if out of memory.
 cdef char* buffer_reserve(Buffer* buffer, size_t count, size_t limit) noexcept nogil
-# Gives the memory back.
 cdef void buffer_release(Buffer* buffer) noexcept nogil
 
 
@@ -32,7 +30,7 @@ cdef inline char* buffer_front(const Buffer* buffer) noexcept nogil:
 
 
 cdef inline void buffer_commit(Buffer* buffer, size_t count) noexcept nogil:
-    """`count` of the reserved bytes have been written."""
+    """Mark `count` of the reserved bytes as written."""
     buffer.end += count
 
 

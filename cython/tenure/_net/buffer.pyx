@@ -1,4 +1,4 @@
-"""Grows and compacts a `Buffer`, and gives tests a Python view of one."""
+"""Grows and compacts a `Buffer`."""
 
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memmove
@@ -17,7 +17,7 @@ cdef char* buffer_reserve(Buffer* buffer, size_t count, size_t limit) noexcept n
     if size + count <= buffer.capacity and buffer.begin >= size:
         memmove(buffer.data, buffer.data + buffer.begin, size)
     else:
-        # at twice the limit the branch above always holds, so the memory never grows beyond that
+        # with a capacity of twice the limit, compaction always suffices, so never grow beyond that
         grown = max(buffer.capacity * 2, <size_t>SMALLEST_BYTES)
         if grown > limit * 2:
             grown = limit * 2

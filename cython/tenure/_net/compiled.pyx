@@ -1,6 +1,6 @@
 """The network between members: frames, handshakes, connections and TLS.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are listed in dependency order.
 """
 
 include "buffer.pyx"                 # a connection's buffer
@@ -14,6 +14,6 @@ include "connections.pyx"            # opens, accepts, dials and closes sockets
 include "frame.pyx"                  # parses and seals frames
 include "message_codec.pyx"          # encodes Raft's messages
 include "peer_authentication.pyx"    # authenticates the other end
-include "resp.pyx"                   # RESP2 and RESP3, as a server speaks them
+include "resp.pyx"                   # the server side of RESP2 and RESP3
 include "silence.pyx"                # peers that are silent or unreachable
 include "transport.pyx"              # sends and receives frames

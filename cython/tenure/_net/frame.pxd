@@ -1,10 +1,10 @@
-# Frames delimit the messages in the byte stream between two hosts. Pure functions; any thread.
+# Frames delimit the messages in the byte stream between two hosts. Pure and thread-safe.
 #
 #     offset  bytes
 #     0       4       magic "TNRE"
 #     4       1       version of this layout (1)
 #     5       1       type
-#     6       2       flags, none of them known yet: 0
+#     6       2       flags (reserved, must be 0)
 #     8       4       group
 #     12      4       length of the payload
 #     16      4       CRC-32C of bytes 0 to 15 and the payload
@@ -37,8 +37,8 @@ cdef enum FrameResult:
     FRAME_BAD_CHECKSUM = 7
 
 cdef struct Frame:
-    uint64_t bytes              # of the whole frame; 0 while the header is incomplete
-    const char* payload         # into the parsed memory
+    uint64_t bytes              # the total frame size; 0 while the header is incomplete
+    const char* payload         # points into the input buffer
     uint32_t payload_bytes
     uint32_t group
     uint8_t type

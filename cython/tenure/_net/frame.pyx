@@ -67,7 +67,7 @@ cdef void frame_seal(char* frame, uint8_t type, uint32_t group, uint32_t payload
 
 
 def build(uint8_t type, uint32_t group, bytes payload not None) -> bytes:
-    """A whole frame. The type may be one that no host knows: tests send those too."""
+    """Build a frame. The type is not validated, so that tests can send unknown types."""
     cdef bytes frame = bytes(FRAME_HEADER_BYTES) + payload  # a fresh object, not shared yet
     frame_seal(<char*>frame, type, group, <uint32_t>len(payload))
     return frame

@@ -1,9 +1,9 @@
 # The OpenSSL that Python's `ssl` module has loaded, as a table of its functions. Private to `tls.pyx`.
 #
-# A second copy of OpenSSL in one process is a known source of crashes, where one finds the other's functions. So none is
-# linked: the functions are looked up through the file of `_ssl`, which knows which library is the interpreter's. The
-# system's library is loaded only if the interpreter's is compiled in and hidden, so that the two cannot be confused. The
-# table is filled once, before the first context, and never changes; any thread may call what is in it.
+# Two copies of OpenSSL in one process can resolve each other's symbols and crash. So tenure does not link OpenSSL, and looks
+# the functions up through the `_ssl` extension instead. The system's library is loaded only if the interpreter's copy is
+# statically linked and hidden, so that the two cannot clash. The table is filled once, before the first context is created,
+# and any thread may then use it.
 
 from libc.stdint cimport uint64_t
 

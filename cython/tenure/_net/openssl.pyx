@@ -35,12 +35,12 @@ _loading = threading.Lock()
 
 
 cdef const OpenSsl* openssl() noexcept nogil:
-    """The table, once `openssl_load` has returned."""
+    """Return the function table. Valid after `openssl_load`."""
     return &table
 
 
 cdef int openssl_load() except -1:
-    """With the GIL. Raises TlsUnavailable."""
+    """Load OpenSSL, or raise TlsUnavailable. Requires the GIL."""
     global loaded
     with _loading:
         if not loaded:
@@ -50,7 +50,7 @@ cdef int openssl_load() except -1:
 
 
 cdef void* own_library():
-    """The library of Python's `ssl`; null if it is hidden."""
+    """Return a handle to the OpenSSL that Python's `ssl` uses, or null if its symbols are hidden."""
     cdef bytes path
     cdef void* library
     try:
@@ -67,7 +67,7 @@ cdef void* own_library():
 
 
 cdef int fill_table() except -1:
-    """The library stays loaded as long as the process lives, as every extension module does: the handle is kept."""
+    """Resolve the functions. The library is never unloaded."""
     cdef void** entries = <void**>&table
     cdef void* library = own_library()
     cdef bytes name

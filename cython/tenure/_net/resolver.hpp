@@ -1,4 +1,4 @@
-// Memory of the resolver; the logic is in resolver.pyx.
+// The resolver's memory layout; the logic is in resolver.pyx.
 #pragma once
 #include <pthread.h>
 

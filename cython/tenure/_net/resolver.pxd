@@ -1,8 +1,7 @@
-# The resolver: a thread that looks names up, for a loop that must not wait for that.
+# A thread that resolves host names, so that the loop never blocks on DNS.
 #
-# The loop asks and takes answers; the descriptor becomes readable when there are some. The thread touches only its
-# lookups, and never Python. The queue is bounded: a lookup that does not fit is refused, and requested again with the
-# next dial.
+# The loop queues lookups, and a descriptor becomes readable when results are ready. The thread touches only its lookups, and
+# never calls Python. If the queue is full, the lookup is refused and retried at the next dial.
 
 from libc.stdint cimport uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -18,7 +17,7 @@ cdef struct Lookup:
     uint64_t peer               # the caller's tag
     uint64_t number
     char name[NAME_BYTES]
-    int code                    # of getaddrinfo: 0, or an EAI_
+    int code                    # the result of getaddrinfo: 0 or an EAI_ code
     uint32_t count
     SocketAddress found[NAME_ADDRESSES]     # in the order in which they should be tried; without a port
 
@@ -26,15 +25,15 @@ cdef struct Lookup:
 cdef extern from "tenure/_net/resolver.hpp" namespace "tenure" nogil:
     cdef cppclass Resolver:
         Queue asked             # of Lookup*: the loop pushes, the thread pops
-        Queue answered          # the other way round
-        Wakeup wakeup           # the thread's
+        Queue answered          # the thread pushes, the loop pops
+        Wakeup wakeup           # wakes the resolver thread
         LoopWakeup loop
         Wakeup ended
         pthread_t thread
         uint32_t under_way      # requested and not collected yet; only the loop uses it
-        uint64_t last_number    # the loop's
+        uint64_t last_number    # loop thread only
         atomic[uint32_t] stopping
-        atomic[uint32_t] owners     # the loop and the thread; the last to let go frees it
+        atomic[uint32_t] owners     # reference count: the loop and the thread
 
     Resolver* resolver_new() noexcept
     void resolver_delete(Resolver* resolver) noexcept

@@ -1,4 +1,4 @@
-# The Redis protocol (RESP): parses requests from a client's input and appends replies. One thread at a time.
+# The Redis protocol (RESP): parses requests from a client's input and appends replies. Not thread-safe.
 #
 # Nothing here interprets commands. Arguments are offsets from the start of the request, never copies, so the input buffer
 # may move between calls.
@@ -10,7 +10,7 @@ from tenure._core.vec cimport Vec
 
 cdef enum RespState:
     RESP_MORE = 0               # the request is incomplete
-    RESP_REQUEST = 1            # a complete request of `at` bytes is in `arguments`; it has at least one argument
+    RESP_REQUEST = 1            # a complete request of `at` bytes is in `arguments`, which may be empty
     RESP_ERROR = 2              # `error` says why; the rest of the stream cannot be parsed
     RESP_MEMORY = 3
 
@@ -21,7 +21,7 @@ cdef enum:
     RESP_UNAUTHENTICATED_BYTES = 16384
 
 cdef struct RespLimits:
-    uint32_t arguments          # of one request
+    uint32_t arguments          # per request
     uint32_t argument_bytes
     uint64_t request_bytes      # all arguments of one request, including their framing
 
@@ -30,12 +30,12 @@ cdef struct RespArgument:
     uint32_t size
 
 cdef struct RespParser:
-    # Zeroed: at the start of a request.
-    size_t at                   # bytes of the request that were understood
-    size_t looked               # bytes after `at` that were searched for a line end in vain
+    # A zeroed parser is at the start of a request.
+    size_t at                   # bytes of the request parsed so far
+    size_t looked               # bytes after `at` already scanned for a line ending
     int64_t arguments_left      # 0 between requests
-    int64_t argument_bytes      # announced size of the next argument; negative = its line has not come
-    bint inline_request         # it came as a line of words
+    int64_t argument_bytes      # the next argument's length; negative until its header arrives
+    bint inline_request         # the request is an inline command
     Vec[RespArgument] arguments
     char error[96]
 
@@ -46,10 +46,10 @@ cdef RespState resp_parse(
     RespParser* parser, char* data, size_t size, const RespLimits* limits, bint authenticated) noexcept nogil
 cdef void resp_next(RespParser* parser) noexcept nogil
 cdef void resp_release(RespParser* parser) noexcept nogil
-# How many bytes the input must still grow by, as far as is known: 0 = unknown. A hint for the code that makes room.
+# Returns how many more input bytes are known to be needed, or 0. A hint for sizing the buffer.
 cdef size_t resp_wanted(const RespParser* parser, size_t size) noexcept nogil
 
-# Replies. `protocol` is 2 or 3. False without memory.
+# Reply builders. `protocol` is 2 or 3. They return False if out of memory.
 cdef bint emit_raw(Vec[char]* out, const char* bytes, size_t size) noexcept nogil
 cdef bint emit_simple(Vec[char]* out, const char* text) noexcept nogil
 # `text` begins with the error's name; line ends in it become spaces.
@@ -63,7 +63,7 @@ cdef bint emit_set(Vec[char]* out, int64_t count, int32_t protocol) noexcept nog
 # A human-readable text: a verbatim string in RESP3.
 cdef bint emit_text(Vec[char]* out, const char* bytes, size_t size, int32_t protocol) noexcept nogil
 
-# The number that `text` spells as Redis reads one: decimal, 64 bits, no plus sign, spaces, leading zeros or minus zero.
+# Parses an integer as Redis does: decimal, 64 bits, with no plus sign, spaces, leading zeros or minus zero.
 cdef bint resp_integer(const char* text, size_t size, int64_t* value) noexcept nogil
 # Writes at most 20 characters and returns their count.
 cdef uint32_t resp_format(int64_t value, char* into) noexcept nogil

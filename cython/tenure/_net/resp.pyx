@@ -1,12 +1,11 @@
-"""RESP2 and RESP3 as a server speaks them: an incremental parser of requests, and builders of replies.
+"""The server side of RESP2 and RESP3: an incremental request parser, and reply builders.
 
-A request is an array of byte strings (`*2\\r\\n$3\\r\\nGET\\r\\n$1\\r\\nk\\r\\n`) or a line of words (`GET k\\r\\n`). The
-parser keeps what it has understood and never reads those bytes again, so that input which arrives byte by byte costs no
-more than input which arrives whole. Every announced number is checked before anything is stored or awaited for it, and
-what is stored grows with the bytes that came, never with the bytes that were announced. Input that breaks the protocol
-ends in one error text and parsing cannot continue, because the start of the next request is unknown.
+A request is an array of byte strings (`*2\\r\\n$3\\r\\nGET\\r\\n$1\\r\\nk\\r\\n`) or an inline command (`GET k\\r\\n`). The
+parser never rescans bytes, so fragmented input costs no more than a complete request. Every declared length is validated
+before use, and memory grows only with the bytes actually received. A protocol error ends parsing, because the start of the
+next request is unknown.
 
-The texts of the errors are those that clients know from Redis.
+The error messages match those of Redis.
 """
 
 from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint32_t, uint64_t
@@ -16,7 +15,7 @@ from libc.string cimport memchr, strlen
 from tenure._core.vec cimport Vec
 
 cdef enum:
-    MAX_NUMBER_LINE = 65536     # the longest line that may announce a number
+    MAX_NUMBER_LINE = 65536     # the maximum length of a `*` or `$` header line
     REDIS_BULK_BYTES = 1 << 29  # no server accepts a larger length
 
 
@@ -132,7 +131,7 @@ cdef bint push(RespParser* p, size_t offset, size_t size) noexcept nogil:
 
 
 cdef const char* line_end(RespParser* p, const char* data, size_t size, char mark) noexcept nogil:
-    """The `mark` that ends the line at `at`, or null; what was searched is not searched again."""
+    """Find the terminator `mark` of the line at `at`, or return null. Resumes where the last search stopped."""
     cdef const char* end = <const char*>memchr(data + p.at + p.looked, mark, size - p.at - p.looked)
     if end == NULL:
         p.looked = size - p.at
@@ -142,16 +141,16 @@ cdef const char* line_end(RespParser* p, const char* data, size_t size, char mar
 cdef RespState number_line(
         RespParser* p, const char* data, size_t size, int64_t* number, const char* too_long, const char* invalid
 ) noexcept nogil:
-    """Parse the number after the type mark at `at`. On RESP_REQUEST, `number` is set and `at` is past the line."""
+    """Parse the number after the type byte at `at`. On RESP_REQUEST, `number` is set and `at` is past the line."""
     cdef const char* end = line_end(p, data, size, c"\r")
     cdef size_t length
     if end == NULL:
         return fail(p, too_long) if size - p.at > MAX_NUMBER_LINE else RESP_MORE
     length = <size_t>(end - data) - p.at
-    if length > MAX_NUMBER_LINE:                          # as if the line's end had not come yet
+    if length > MAX_NUMBER_LINE:                          # the same error as for an unterminated line
         return fail(p, too_long)
     if <size_t>(end - data) + 1 >= size:
-        p.looked = length                                 # the second half of the line end has not come
+        p.looked = length                                 # got CR; still waiting for LF
         return RESP_MORE
     if not resp_integer(data + p.at + 1, length - 1, number):
         return fail(p, invalid)
@@ -161,7 +160,7 @@ cdef RespState number_line(
 
 
 cdef RespState unquote(RespParser* p, char* data, size_t end, const RespLimits* limits) noexcept nogil:
-    """Split the line of words in data[0 .. end) in place: an unquoted word is never longer than its source."""
+    """Split and unquote the inline command in data[0 .. end). Works in place, because unquoting never grows an argument."""
     cdef size_t i = 0, begin, into
     cdef char quote
     cdef bint closed
@@ -207,7 +206,7 @@ cdef RespState unquote(RespParser* p, char* data, size_t end, const RespLimits* 
         if not push(p, begin, into - begin):
             return RESP_MEMORY
         if i < end and data[i] == 0:
-            return RESP_REQUEST                           # a zero byte ends a line of words early
+            return RESP_REQUEST                           # a NUL byte ends an inline command
 
 
 cdef char escaped(char c) noexcept nogil:
@@ -231,7 +230,7 @@ cdef RespState parse_inline(RespParser* p, char* data, size_t size, const RespLi
     if end == NULL:
         return fail(p, b"Protocol error: too big inline request") if size > RESP_MAX_INLINE_BYTES else RESP_MORE
     length = <size_t>(end - data)
-    if length > RESP_MAX_INLINE_BYTES:                     # as if the line's end had not come yet
+    if length > RESP_MAX_INLINE_BYTES:                     # the same error as for an unterminated line
         return fail(p, b"Protocol error: too big inline request")
     p.at = length + 1
     p.looked = 0
@@ -277,7 +276,7 @@ cdef RespState parse_argument(
 cdef RespState expected_dollar(RespParser* p, char got) noexcept nogil:
     cdef const char* text = b"Protocol error: expected '$', got '?'"
     fail(p, text)
-    # What would end the reply's line is shown as a space.
+    # Replace characters that would end the error reply with a space.
     p.error[strlen(text) - 2] = c" " if got == c"\r" or got == c"\n" or got == 0 else got
     return RESP_ERROR
 
@@ -315,7 +314,7 @@ cdef RespState resp_parse(
 # ----------------------------------------------------------------------------------------------------------- replies
 
 cdef enum:
-    MAX_HEAD_BYTES = 23         # a mark, a signed number of 64 bits and a line end
+    MAX_HEAD_BYTES = 23         # a type byte, a signed 64-bit number and CRLF
 
 
 cdef inline bint end_line(Vec[char]* out) noexcept nogil:
@@ -341,14 +340,14 @@ cdef bint put_long_head(Vec[char]* out, char mark, int64_t number) noexcept nogi
 
 
 cdef inline bint put_head(Vec[char]* out, char mark, int64_t number, size_t following) noexcept nogil:
-    """A mark, a number and a line end. It also reserves the `following` bytes, so that no reply is left half written."""
+    """Write a type byte, a number and CRLF. Also reserve `following` bytes, so that no reply is left half written."""
     cdef char head[5]
     if not out.reserve(out.size + MAX_HEAD_BYTES + following):
         return False
     if <uint64_t>number >= 100:
         return put_long_head(out, mark, number)
     head[0] = mark
-    if number < 10:             # a copy of a constant size needs no call
+    if number < 10:             # constant-size copies are inlined
         head[1], head[2], head[3] = c"0" + number, c"\r", c"\n"
         out.put(head, 4)
     else:

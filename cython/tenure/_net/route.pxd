@@ -21,8 +21,8 @@ cdef enum DialError:
     DIAL_ERROR_BROKEN = 7       # the connection was closed, or broke the protocol
 
 cdef enum RouteStep:
-    ROUTE_ADDRESS = 0           # try this one
-    ROUTE_WAIT = 1              # for an answer, or `lookup_deadline_ns`
+    ROUTE_ADDRESS = 0           # dial the returned address
+    ROUTE_WAIT = 1              # wait for a lookup, or until `lookup_deadline_ns`
     ROUTE_END = 2               # everything was tried: the next call begins a new round
 
 cdef struct Destination:
@@ -32,8 +32,8 @@ cdef struct Destination:
 cdef struct DestinationState:
     Destination at
     bint numeric
-    uint64_t lookup             # the number of the one that is under way; 0: none
-    bint answered               # and not tried since
+    uint64_t lookup             # the pending lookup's number, or 0
+    bint answered               # a lookup has finished, and its addresses are still untried
     int32_t last_error          # DialError: why the last attempt failed
     uint32_t count
     SocketAddress addresses[NAME_ADDRESSES]
@@ -45,9 +45,9 @@ cdef struct Route:
     uint32_t tried              # the destinations that this round has finished
     uint32_t next_address       # of the current destination
     bint opened                 # the current destination's addresses are being tried
-    SocketAddress dialled       # the last one that was handed out
+    SocketAddress dialled       # the address that `route_next` returned last
     SocketAddress met_address   # where the peer was last reached; kept when the destinations change
     Destination met
-    int64_t lookup_deadline_ns  # CLOCK_MONOTONIC: deadline of the current name lookup; 0: not started
+    int64_t lookup_deadline_ns  # CLOCK_MONOTONIC: deadline of the current name lookup; 0 = not started
 
 cdef bint route_has(const Route* route, const Destination* destinations, uint32_t count) noexcept nogil

@@ -20,7 +20,7 @@ cdef enum:
 
 
 cdef bint tcp_set_port(sockaddr_storage* address, uint16_t port) noexcept nogil:
-    """False when it is neither IPv4 nor IPv6."""
+    """Set the port. Returns False unless the address is IPv4 or IPv6."""
     if address.ss_family == AF_INET:
         (<sockaddr_in*>address).sin_port = htons(port)
     elif address.ss_family == AF_INET6:
@@ -46,7 +46,7 @@ cdef bint tcp_resolve(const char* address, uint16_t port, sockaddr_storage* into
 
 
 cdef void set_option(int fd, int level, int name, int value) noexcept nogil:
-    # an option that cannot be set costs time, not correctness
+    # errors are ignored: these options affect only timing, not correctness
     setsockopt(fd, level, name, &value, sizeof(value))
 
 
@@ -63,7 +63,7 @@ cdef void tcp_set_sending(int fd) noexcept nogil:
 cdef void tcp_set_receiving(int fd) noexcept nogil:
     """Sets the options of a connection that carries messages from another host, so that it ends when that host is gone.
 
-    Without TCP_USER_TIMEOUT: with it the kernel does not count lost probes, and ends the connection after the first one.
+    TCP_USER_TIMEOUT is not set, because it would override the probe count and drop the connection after one lost probe.
     """
     set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1)
     set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1)

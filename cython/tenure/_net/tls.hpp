@@ -1,4 +1,4 @@
-// What several TLS connections share; the struct is declared to Cython in tls.pxd.
+// The context shared by TLS connections; the struct is declared to Cython in tls.pxd.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -30,7 +30,7 @@ inline TlsContext* tls_context_retain(TlsContext* context) noexcept {
     return context;
 }
 
-// True: the caller had the last reference, and frees what is in it.
+// Drops a reference. Returns true if it was the last one; the caller must then free the context.
 inline bool tls_context_drop(TlsContext* context) noexcept {
     // acq_rel: every use before any release happens before the memory is freed
     return context != nullptr && context->references.fetch_sub(1, std::memory_order_acq_rel) == 1;

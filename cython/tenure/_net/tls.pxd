@@ -1,13 +1,13 @@
 # Non-blocking TLS for the sockets of an event loop, whatever protocol they carry.
 #
-# A `TlsContext` defines the authentication. Members use a shared secret (a TLS 1.3 external key, which authenticates both
-# sides and reveals nothing to an eavesdropper), or certificates of their own authority. Servers show clients a certificate.
-# A context is immutable and reference-counted, and threads may share it.
+# A `TlsContext` defines the authentication. Members use a shared secret (a TLS 1.3 pre-shared key, which authenticates both
+# sides and reveals nothing to an eavesdropper), or certificates of their own authority. Servers show clients a certificate. A
+# context is immutable and reference-counted, and threads may share it.
 #
-# A `Tls` is one connection's half, used by one thread at a time. It does not own the socket. `stream_receive` and
-# `stream_send` are recv() and send() for a connection with or without one: they return what those return, and say EAGAIN or
-# EPROTO in `errno`. The first calls do the handshake transparently. Nothing but the struct is allocated for a connection
-# that sends nothing, and no more than one handshake needs before the other side has authenticated.
+# A `Tls` is one end of a connection, used by one thread at a time. It does not own the socket. `stream_receive` and
+# `stream_send` behave like recv() and send(), with or without TLS, and set `errno` to EAGAIN or EPROTO. The first calls do
+# the handshake transparently. A connection that sends nothing costs only the struct, and an unauthenticated one only the
+# memory for one handshake.
 
 from libc.stdint cimport int32_t, uint32_t
 
@@ -35,7 +35,7 @@ cdef extern from "tenure/_net/tls.hpp" namespace "tenure" nogil:
 
 
 cdef enum TlsState:
-    TLS_SILENT = 0                  # accepted; nothing has come yet
+    TLS_SILENT = 0                  # accepted, but no data received yet
     TLS_SHAKING = 1
     TLS_SECURE = 2
     TLS_ENDED = 3                   # the other side has closed the session
@@ -43,32 +43,32 @@ cdef enum TlsState:
     TLS_IN_THE_CLEAR = 4            # the other side does not speak TLS
     TLS_REFUSED = 5                 # the peer failed to authenticate
     TLS_WAS_REFUSED = 6             # the peer rejected this side's credentials
-    TLS_BROKEN = 7                  # the connection broke, or its bytes are not what was sent
+    TLS_BROKEN = 7                  # the connection broke, or data was corrupted
 
 cdef struct Tls:
-    void* ssl                       # SSL; null while silent
-    TlsContext* context             # a reference of its own
+    void* ssl                       # SSL*; null in TLS_SILENT
+    TlsContext* context             # an owned reference
     int fd
     int32_t state                   # TlsState
     uint32_t choice                 # for a dialler: which secret it presents
     bint dialled
     bint heard                      # the other side has sent something
-    bint reads_ahead                # one system call takes whole records, and the beginning of the next
+    bint reads_ahead                # OpenSSL may read past the end of the current record
 
 
 cdef void tls_context_release(TlsContext* context) noexcept nogil
-# Null without memory. `choice`, modulo the number of secrets, selects the one that a dialler presents.
+# Returns null if out of memory. `choice`, modulo the number of secrets, selects the secret that a dialler presents.
 cdef Tls* tls_new(TlsContext* context, int fd, bint dialled, uint32_t choice) noexcept nogil
 cdef ssize_t tls_receive(Tls* tls, void* into, size_t capacity) noexcept nogil
 cdef ssize_t tls_send(Tls* tls, const void* bytes, size_t count) noexcept nogil
-# Bytes that were taken from the socket and not handed out yet: no event will report them. They may be the beginning of
-# a record whose rest is to come; then the next receive says EAGAIN.
+# Whether OpenSSL has buffered input, which epoll will not report. If that is only part of a record, the next receive fails
+# with EAGAIN.
 cdef bint tls_holds_bytes(const Tls* tls) noexcept nogil
 # Whether a handshake step is waiting for the socket to become writable.
 cdef bint tls_wants_writable(const Tls* tls) noexcept nogil
-# Tells the other side that nothing more will come. Best effort.
+# Sends close_notify. Best effort.
 cdef void tls_goodbye(Tls* tls) noexcept nogil
-# Null is fine. The socket is the caller's.
+# Does not close the socket. Accepts null.
 cdef void tls_free(Tls* tls) noexcept nogil
 
 
@@ -85,9 +85,7 @@ cdef inline ssize_t stream_send(int fd, Tls* tls, const void* bytes, size_t coun
 
 
 cdef inline bint stream_drained(const Tls* tls, size_t count, size_t capacity) noexcept nogil:
-    """Whether a receive that returned `count` of `capacity` bytes has drained the stream, so that more input raises an
-    event.
-    """
+    """Whether a receive of `count` out of `capacity` bytes drained the stream, so that it is safe to wait for epoll."""
     if tls == NULL:
         return count < capacity
     return count < TLS_RECORD_BYTES and not tls_holds_bytes(tls)

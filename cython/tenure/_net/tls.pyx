@@ -1,8 +1,8 @@
 """Implements TLS contexts and connections on top of OpenSSL. `tls.pxd` has the interface and its threading rules.
 
-Members use their shared secret as a TLS 1.3 external key, with an ephemeral key exchange for forward secrecy. An attempt
-by an unknown host costs two digests and no signature. Each secret has an identity derived from it. The dialler presents
-one, and tries the next after a refusal, so files with an old and a new secret can overlap.
+Members use their shared secret as a TLS 1.3 pre-shared key, with an ephemeral key exchange for forward secrecy. An attempt by
+an unknown host costs two digests and no signature. Each secret has an identity derived from it. The dialler presents one, and
+tries the next after a refusal, so files with an old and a new secret can overlap.
 
 No session is ever resumed: no tickets, no cache, no early data. Renegotiation is off.
 """
@@ -23,12 +23,12 @@ from tenure.errors import CredentialsError
 cdef enum:
     ALERT = 0x15                    # the first byte of a TLS connection is one of these
     HANDSHAKE = 0x16
-    UNEXPECTED_END = 294            # a reason of OpenSSL 3; before, the same is a failed system call
+    UNEXPECTED_END = 294            # OpenSSL 3's unexpected EOF; older versions report a syscall error
     SESSIONS_BYTES = 6
     MAX_BYTES = 1 << 30            # per call: the library's counts are ints
 
 cdef const unsigned char* CIPHER = b"\x13\x01"            # TLS_AES_128_GCM_SHA256, for members with a secret
-# An external key counts as a session, and a side that verifies its peer resumes sessions only within a named context.
+# OpenSSL treats a pre-shared key as a resumed session, which requires a session id context if peers are verified.
 cdef const unsigned char* SESSIONS = b"tenure"
 
 MAX_SECRETS = TLS_MAX_SECRETS
@@ -36,10 +36,10 @@ IDENTITY_BYTES = TLS_IDENTITY_BYTES
 KEY_BYTES = TLS_KEY_BYTES
 
 
-# ---- secrets: what OpenSSL asks for during a handshake
+# ---- OpenSSL's callbacks for pre-shared keys
 
 cdef void* session_of(void* ssl, const TlsSecret* secret) noexcept nogil:
-    """Convert the secret to a session, which the library then owns. Null without memory."""
+    """Convert the secret to a session, which the library then owns. Null if out of memory."""
     cdef void* session = openssl().SSL_SESSION_new()
     if session == NULL:
         return NULL
@@ -94,7 +94,7 @@ cdef void tls_context_release(TlsContext* context) noexcept nogil:
 
 @cython.final
 cdef class SecureContext:
-    """One side's credentials, and what it requires of the other side. Immutable; any thread."""
+    """One side's credentials, and what it requires of the other side. Immutable and thread-safe."""
 
     def __dealloc__(self):
         tls_context_release(self.c)
@@ -129,7 +129,7 @@ cdef SecureContext new_context(long version, long modes):
 
 
 def secret_context(list secrets not None) -> SecureContext:
-    """For members that share secrets: (identity, key) of each that is accepted; the first is presented first."""
+    """Create a context from shared secrets, as (identity, key) pairs. All are accepted, and they are presented in order."""
     cdef SecureContext made = new_context(TLS1_3_VERSION, 0)
     cdef TlsSecret* secret
     cdef bytes identity, key
@@ -162,7 +162,7 @@ cdef int load_certificate(SecureContext made, str certificate, str key) except -
 
 
 def member_context(str certificate not None, str key not None, str authority not None) -> SecureContext:
-    """For members with certificates: a host with a certificate of this authority is a member."""
+    """Create a context that accepts any peer with a certificate signed by `authority`."""
     cdef SecureContext made = new_context(TLS1_3_VERSION, 0)
     cdef bytes path = os.fsencode(authority)
     load_certificate(made, certificate, key)
@@ -172,7 +172,7 @@ def member_context(str certificate not None, str key not None, str authority not
 
 
 def server_context(str certificate not None, str key not None) -> SecureContext:
-    """For a server whose clients authenticate in another way."""
+    """Create a server context that does not request client certificates."""
     cdef SecureContext made = new_context(TLS1_2_VERSION, SSL_MODE_RELEASE_BUFFERS)
     load_certificate(made, certificate, key)
     openssl().SSL_CTX_set_verify(made.c.context, SSL_VERIFY_NONE, NULL)
@@ -220,7 +220,7 @@ cdef bint begin(Tls* tls) noexcept nogil:
 
 
 cdef bint hears_tls(Tls* tls) noexcept nogil:
-    """Whether a handshake step can run. The first byte reveals a plaintext peer, which may be told so in plaintext."""
+    """Peek at the first byte, and return whether the handshake can proceed. Detects a peer that is not using TLS."""
     cdef unsigned char first = 0
     cdef ssize_t count
     if tls.heard:
@@ -257,7 +257,7 @@ cdef ssize_t translate_error(Tls* tls, int result) noexcept nogil:
         tls.state = TLS_WAS_REFUSED
     else:
         tls.state = TLS_REFUSED if tls.state == TLS_SHAKING else TLS_BROKEN
-    openssl().ERR_clear_error()                           # the next caller in this thread must not find our errors
+    openssl().ERR_clear_error()                           # leave this thread's OpenSSL error queue empty
     return fail_with(EPROTO)
 
 
@@ -274,12 +274,12 @@ cdef void tls_shake(Tls* tls) noexcept nogil:
         tls.state = TLS_REFUSED                           # the handshake succeeded without using the secret
     else:
         tls.state = TLS_SECURE
-        # Not earlier: no event would report data that arrived with the end of the handshake.
+        # Enable read-ahead only now: epoll would not report data that was buffered during the handshake.
         tls_read_ahead(tls, True)
 
 
 cdef void tls_read_ahead(Tls* tls, bint ahead) noexcept nogil:
-    """Off: no more is taken from the socket than the record that is being read needs. On once the connection is secure."""
+    """Enable or disable reading past the current record. Has no effect until the handshake is complete."""
     if tls != NULL and tls.state == TLS_SECURE and tls.reads_ahead != ahead:
         tls.reads_ahead = ahead
         openssl().SSL_set_read_ahead(tls.ssl, ahead)
@@ -299,7 +299,7 @@ cdef ssize_t tls_receive(Tls* tls, void* into, size_t capacity) noexcept nogil:
 
 
 cdef ssize_t tls_send(Tls* tls, const void* bytes, size_t count) noexcept nogil:
-    """After EAGAIN, the next call must begin with the same bytes. They may have moved."""
+    """Send data. After EAGAIN, retry with the same leading bytes; the buffer may move."""
     cdef int sent
     if tls.state != TLS_SECURE and tls.state != TLS_ENDED:
         return fail_with(EAGAIN if tls.state < TLS_SECURE else EPROTO)

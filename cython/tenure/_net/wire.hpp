@@ -1,4 +1,4 @@
-// Little-endian numbers at any address: what every layout of this package is made of. Pure functions: any thread.
+// Reads and writes unaligned little-endian integers, for the wire formats. Thread-safe.
 #pragma once
 #include <endian.h>
 

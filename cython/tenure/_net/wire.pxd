@@ -1,4 +1,4 @@
-"""Little-endian numbers at any address; see `wire.hpp`."""
+"""Reads and writes unaligned little-endian integers; see `wire.hpp`."""
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 

@@ -1,13 +1,13 @@
-# A leader gives way if a quorum answers only old messages (rule 23 in docs/internals/lease-safety.md).
+# A leader steps down if a quorum answers only old messages (rule 23 in docs/internals/lease-safety.md).
 #
-# Behind a slow uplink, the leader's messages form a growing *backlog*. They still arrive and are answered, so no follower times
-# out, and the leader finds its quorum active. But each answer is older than the last, and no call succeeds in time.
+# On a slow uplink, the leader's messages form a growing *backlog*. They still arrive and are answered, so no follower times
+# out and the quorum check passes. But the delay keeps growing, until every call times out.
 #
-# The *host* is the code that drives the Raft core and does its I/O. When `Raft.backlog_step_downs` rises, the host must drop
-# what it has queued. Otherwise the followers keep hearing their former leader, and elect no other.
+# When `Raft.backlog_step_downs` increases, the host must drop its queued messages. Otherwise the followers keep receiving
+# messages from their former leader and never elect a new one.
 #
-# If the others elect nobody, the same member leads again, and sends the same entries from their first byte. So it then stays
-# until it has committed them. Otherwise an entry that takes longer than the limit would stop the group for good.
+# If the same member is re-elected, it resends the same entries from the start, and is exempt from this check until it has
+# committed them. Otherwise an entry that takes longer than the limit to send would stall the group permanently.
 
 from libc.stdint cimport int64_t
 

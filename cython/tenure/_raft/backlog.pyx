@@ -7,9 +7,9 @@ from tenure._raft.types cimport NO_MEMBER
 
 cdef enum:
     LIMIT_TIMEOUTS = 10
-    # A short election timeout is chosen for quick failovers, and says nothing about the time that large values take.
+    # The limit has a floor, because a short election timeout does not make large values transfer any faster.
     MIN_LIMIT_NS = 10000000000
-    # The former leader has the longest log, so it would win again if it stood first. The others take turns for two timeouts.
+    # The former leader has the longest log and would win again, so it lets the others campaign for two timeouts first.
     EXTRA_TIMEOUTS = 2
 
 
@@ -24,7 +24,7 @@ cdef bint backlog_check(Raft* r) noexcept nogil:
     if r.has_given_way:
         r.has_given_way = not own_term_committed(r)
         r.answered_ns = r.now_ns
-    # It never falls, so a new voter has the whole limit for its first answer.
+    # `answered_ns` never decreases, so a new voter gets the full time limit for its first reply.
     r.answered_ns = max(r.answered_ns or r.now_ns, min(r.now_ns, stamp_answered_by_quorum(r)))
     if r.now_ns - r.answered_ns <= r.config.backlog_limit_ns:
         return False

@@ -1,7 +1,4 @@
 # Computes the configuration that results from a change of membership. Touches no other state.
-#
-# During a change of membership, a *joint* configuration has two *halves*: the incoming and the outgoing voters. A *Code* is
-# OK or one of the ERR_ values of types.pxd.
 
 from libc.stdint cimport int32_t, uint64_t
 

@@ -6,9 +6,9 @@ Any other change goes through a joint configuration. There a decision needs a ma
 
     (A)  --enter joint-->  (B, A)  --leave joint-->  (B)
 
-A member that is demoted while the outgoing half still counts it as a voter waits in `learners_next` until that half is
-left. A change is a list that is worked through in order and takes effect as a whole or not at all. Pure functions on
-plain structs, any thread; members are few, so sets are small sorted arrays.
+A member that is demoted while it is still an outgoing voter waits in `learners_next` until the joint configuration ends. The
+steps of a change are applied in order, and atomically. The functions are pure and thread-safe. Groups are small, so sets are
+sorted arrays.
 
     learners & (voters | outgoing) = 0      learners_next <= outgoing - voters      not joint => no learners_next, no auto_leave
 """

@@ -1,7 +1,6 @@
-# Changes of membership as bytes: the payload of an entry of kind ENTRY_CONF_CHANGE or ENTRY_CONF_CHANGE_V2.
+# Encodes and decodes membership changes: the payload of an entry of kind ENTRY_CONF_CHANGE or ENTRY_CONF_CHANGE_V2.
 #
-# Each member in a change may have a *context*: opaque bytes, usually the member's address. A *Code* is OK or one of the ERR_
-# values of types.pxd.
+# Each member in a change may have a *context*: opaque bytes, usually the member's address.
 
 from tenure._core.blob cimport Blob
 from tenure._raft.types cimport ConfChange, Entry

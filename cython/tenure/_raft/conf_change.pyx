@@ -1,4 +1,4 @@
-"""Changes of membership as bytes in the log. All numbers are little-endian.
+"""The log encoding of membership changes. All numbers are little-endian.
 
     change   version u8 = 1 | transition u8 | count u16 | count times:
              id u64 | kind u8 | 0 u8 | context_bytes u16 | context

@@ -1,4 +1,4 @@
-"""Postpones the election timeout and the check of the quorum while a frame is arriving. `contact.pxd` explains why."""
+"""Postpones the election timeout and the quorum check while a frame is arriving. `contact.pxd` explains why."""
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -6,8 +6,8 @@ from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport FOLLOWER, LEADER
 
 cdef enum:
-    # Progress counts for this many election timeouts after the last whole message. A leader that gets nothing through
-    # for longer serves no client, and must be replaced.
+    # Progress counts for this many election timeouts after the last complete message. A leader that cannot deliver a message
+    # in that time is not serving clients, and must be replaced.
     MAX_TIMEOUTS = 10
 
 
@@ -19,7 +19,7 @@ cdef void raft_note_progress(Raft* r, uint64_t id) noexcept nogil:
     cdef Progress* p
     if r.role == LEADER:
         p = progress_of(r, id)
-        # `silent_ticks` stays, so that only a member that really replies is chosen as a successor
+        # `silent_ticks` is not reset, so that only a member that really replies is chosen as a successor
         if p != NULL and p.silent_ticks < limit_ticks(r):
             p.recent_active = True
     elif r.role == FOLLOWER and r.lead == id and r.excused_ticks + r.leader_silent_ticks < limit_ticks(r):

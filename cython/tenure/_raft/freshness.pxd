@@ -1,6 +1,4 @@
 # Tracks how stale a member's applied state can be, measured on that member's own clock. See `freshness.pyx`.
-#
-# The *host* is the code that drives the Raft core and does its I/O.
 
 from libc.stdint cimport int64_t, uint64_t
 

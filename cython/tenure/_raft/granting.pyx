@@ -3,18 +3,14 @@
     holder     report: its clock reading c, and its last entry  ---->   leader   reads its clock, and is bound for G from then
     holder     reads until c + G (1 - r) / (1 + r) - g          <----   leader   grant: c and G
 
-A grant *stands* until it has ended by the leader's clock. Meanwhile the leader commits no entry that the holder has not
-reported. So the holder has received whatever any member can apply, store as committed, or name in a quorum read. A grant
-ends within the lease, and its giver neither votes nor releases promises until then. So no other leader can commit anything
-meanwhile. G is the grant's length, r the bound on the error of clock rates, and g the clock's resolution.
+A grant is *outstanding* until it has expired by the leader's clock. Meanwhile the leader commits no entry that the holder has
+not reported. So the holder has received every entry that any member can apply, store as committed, or return in a quorum
+read. A grant expires within the lease, and the leader neither votes nor releases promises until then, so no other leader can
+commit anything. G is the grant's length, r the bound on the clock rate error, and g the clock's resolution.
 
 A member that lacks committed entries is first given time to catch up: commits wait for it, but it has no grant yet.
 
-The *holder* is the member that has a grant. To *recall* a grant is to ask the holder to give it up early. A *promise* is a
-member's pledge to a leader to vote for no other member for a set time (promise.pyx). The promises of a majority give the
-leader its *lease*, the right to answer reads alone (lease_rule.pyx). A leader that has given up its lease may *release* the
-promises, so that a successor can be elected at once. The *proof build* is a build for the simulator, in which *guards*
-(safety checks) can be switched off (guards.pxd). Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
+The *holder* is the member that has a grant. To *recall* a grant is to ask the holder to give it up early.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -69,9 +65,7 @@ cdef inline bint all_must_end(const Raft* r) noexcept nogil:
 # ---------------------------------------------------------------------------------------------------------------- commits
 
 cdef uint64_t grants_allow(Raft* r, uint64_t stored) noexcept nogil:
-    """Returns the highest index that the grants allow to be committed, given that a quorum has stored the log up to
-    `stored`.
-    """
+    """Return the highest index that the grants allow to be committed. A quorum has stored the log up to `stored`."""
     cdef uint64_t allowed = stored
     cdef Given* g
     cdef size_t i
@@ -98,7 +92,7 @@ cdef bint grants_are_awaited(const Raft* r) noexcept nogil:
     return False
 
 
-# ----------------------------------------------------------------------------------------------------------------- ending
+# ----------------------------------------------------------------------------------------------------------------- expiry
 
 cdef void send_grant(Raft* r, const Given* g, int64_t clock_ns, int64_t length_ns) noexcept nogil:
     cdef Message* m = outbox(r, MSG_GRANT, g.id)

@@ -1,13 +1,12 @@
 # The group's time, which measures TTLs and timeouts independently of wall clocks. `group_time.pyx` has the rules.
 #
-# "This member's clock" and `now_ns` mean the local monotonic clock that counts during a suspend. The *host* is the code that
-# drives the Raft core and does its I/O.
+# "This member's clock" and `now_ns` refer to the local lease clock.
 
 from libc.stdint cimport int64_t
 
 from tenure._raft.state cimport Raft
 
-# ---- what a host may call
+# ---- functions for the host
 
 # Supplies this machine's wall clock, in nanoseconds since 1970 (0: unreadable). Between calls, the wall clock is
 # extrapolated with this member's clock.

@@ -3,19 +3,7 @@
 They are numbered like the hazards in docs/internals/lease-safety.md: H01 is 1, and the store's hazards begin with S01 at
 41. H40 and later take free bits. Each comment says what holds while the guard is on.
 
-Terms:
-- A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx).
-- The promises of a majority give the leader its *lease*, the right to answer reads alone (lease_rule.pyx).
-- A leader that has given up its lease may *release* the promises, so that a successor can be elected at once.
-- A *grant* is a lease that the leader gives to a follower, the grant's *holder* (granting.pyx).
-- The leader is the grant's *giver*, and the grant *stands* until it has ended by the giver's clock.
-- A holder's *report* asks for a grant and names the holder's last log index.
-- A *round* is a numbered broadcast of heartbeats that confirms reads (reads.pyx).
-- During a change of membership, a *joint* configuration has two *halves*: the incoming and the outgoing voters.
-- *Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx).
-- The *group's time* is a clock for TTLs that all members share (group_time.pyx).
-- To *evaluate* a request is to run it on the leader, which logs only its effects (_core/evaluation.pxd).
-- "Reader's side", "host's side" and "client's side" say which code outside the Raft core has the guard.
+"Reader's side", "host's side" and "client's side" mark guards that are implemented outside the Raft core.
 """
 
 from libc.stdint cimport uint64_t
@@ -31,7 +19,7 @@ cdef enum Guard:
     GUARD_PROMISED = 7              # H07: the lease uses the length that a peer promised, not the length asked for
     GUARD_FRESH_CLOCK = 8           # H08: a promise starts at a clock reading after the request arrived (host's side)
     GUARD_RATE = 10                 # H10: a peer whose clock runs too fast or too slow does not count towards the lease
-    GUARD_CHECK_EVERY_READ = 11     # H11: every read checks the lease anew (reader's side)
+    GUARD_CHECK_EVERY_READ = 11     # H11: every read checks the lease (reader's side)
     GUARD_NONE_AHEAD = 12         # H12: the leader sends no commit index above its own applied index
     GUARD_OWN_TERM = 13             # H13: a leader has no lease until it has applied an entry of its own term
     # H14: only the sole voter of a non-joint configuration may confirm a read without asking its peers
@@ -58,7 +46,7 @@ cdef enum Guard:
     GUARD_FENCED = 45               # S05: a request that changed nothing is answered only with proof of leadership
     GUARD_SEEN = 46                 # S06: a request is answered only once all data that it has read is committed
     GUARD_DEPOSED = 47              # S07: a deposed leader drops the uncommitted effects of the requests that it ran
-    GUARD_ONCE = 51                 # S11: a repeated request is carried out once (client's side)
+    GUARD_ONCE = 51                 # S11: a retried request is executed only once (client's side)
     GUARD_WALL_CLOCK = 54           # S14: a change of a wall clock does not move the clock that measures TTLs
     # S19: a retry is marked, so the store keeps its answer even if nothing changed, and a late copy of the request has
     # no effect (client's side)

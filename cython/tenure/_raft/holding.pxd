@@ -4,9 +4,6 @@
 # threads load the grant's expiry (_core/lease.pxd). Before the host sends the messages of a Ready, it publishes the last
 # index of the log to its readers. A reader that finds the word valid may then read a state that has everything up to that
 # index.
-#
-# The *holder* is the follower that has the grant. The *host* is the code that drives the Raft core and does its I/O. A
-# *Ready* is one batch of the Raft core's output (types.pxd).
 
 from libc.stdint cimport int64_t
 

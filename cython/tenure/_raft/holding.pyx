@@ -7,9 +7,6 @@ returns the clock reading of a report, and counts only if
     cleared_ns < the reading that a grant answers <= asked_ns
 
 So a grant that was requested before the lease word was last cleared, or by an earlier process, extends nothing.
-
-A *grant* is a lease that the leader gives to a follower. A *lease word* is the atomic from which reader threads load the
-expiry of a lease (_core/lease.pxd). Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -97,7 +94,7 @@ cdef void raft_want_grants(Raft* r, int64_t for_ns, int64_t now_ns) noexcept nog
 
 
 cdef void holding_on_leader_message(Raft* r, const Message* m) noexcept nogil:
-    """Call it after the log has processed `m`."""
+    """Request, renew or release the grant. Call this after the log has processed `m`."""
     r.holding.offered_ns = m.grant_ns
     if r.holding.wanted_until_ns != 0 or r.holding.is_asking:
         report(r)

@@ -1,10 +1,10 @@
 """Stops a follower whose leader lacks a committed entry.
 
-Raft rules that out (Leader Completeness, section 5.4) as long as every disk keeps what it has synced. It can happen after
-damage that no start has noticed, or after a directory was replaced by an older copy. The follower would then answer reads
-from a history that the group has left, and its log may be the last copy of acknowledged writes.
+Raft rules that out (Leader Completeness, section 5.4) as long as no disk loses synced data. It can happen after corruption
+that went undetected at startup, or after a directory was replaced by an older copy. The follower would then answer reads from
+a history that the group has abandoned, and its log may be the last copy of acknowledged writes.
 
-Both checks report only what cannot occur between members with sound disks, however late a message arrives:
+Neither check can fail between members with healthy disks, however late a message arrives:
 
 - A member's term is at least the term in which its committed entries were committed, and messages of lower terms are
   dropped. So the sender was elected with these entries, or has committed them itself. A leader never changes its entries.
@@ -12,8 +12,8 @@ Both checks report only what cannot occur between members with sound disks, howe
   after the read began. The asker may be part of that quorum (reads.pyx). So the leader's commit index covers all that any
   member had committed before the read.
 
-A group that was recovered or restored has another nonce, so its messages never get here (admission.pyx). A new or replaced
-member has committed nothing. The checks belong to the hosts' rules (`found_by_all`); etcd/raft has none.
+A recovered or restored group has a different nonce, so its messages never get here (admission.pyx). A new or replaced member
+has committed nothing. The checks run only with `found_by_all`; etcd/raft has no equivalent.
 """
 
 from libc.stdint cimport uint64_t
@@ -27,7 +27,7 @@ cdef bint contradicts(const Raft* r, uint64_t index, uint64_t term, uint64_t lea
     if index == 0 or index > r.log.committed:
         return False
     # A snapshot's file can become durable before the term in which its entries were committed. After a crash in between,
-    # a deposed leader may rightly differ from the snapshot. So there, only a committed entry of the leader is proof.
+    # a deposed leader may legitimately disagree with the snapshot. So only the leader's committed entries are compared.
     if index <= r.log.latest_snapshot.index and index > leader_commit:
         return False
     if index < r.log.offset:
@@ -36,7 +36,7 @@ cdef bint contradicts(const Raft* r, uint64_t index, uint64_t term, uint64_t lea
 
 
 cdef bint leader_check_entries(Raft* r, const Message* m) noexcept nogil:
-    """`m` is an append or a snapshot from the leader of this member's term."""
+    """Check an append or a snapshot from the current leader against the committed entries."""
     cdef bint lacks
     cdef size_t i = 0
     if not r.config.found_by_all:

@@ -1,10 +1,6 @@
 # The leader's side of the lease (rules 5 and 8 in docs/internals/lease-safety.md).
 #
-# The *lease* is the leader's right to answer reads alone until an expiry. A *lease word* is the atomic from which reader
-# threads load the expiry of a lease (_core/lease.pxd). A *dependent* word is an additional lease word that is cleared
-# together with this member's lease. A *grant* is a lease that the leader gives to a follower, the grant's *holder*
-# (granting.pyx). The *proof build* is a build for the simulator, in which *guards* (safety checks) can be switched off
-# (guards.pxd).
+# A *dependent* is an additional lease word that is cleared together with this member's lease.
 
 from tenure._core.compiled cimport LeaseWord
 from tenure._raft.state cimport Progress, Raft

@@ -7,8 +7,7 @@ running member. Indexes move one way only, except that a follower's uncommitted 
 
 One thread at a time. A Code other than OK means that a peer broke the protocol or memory ran out: the member fails.
 
-`applying` and `persisting` are the last indexes handed out to be applied and to be written. `stable` is the last durable
-index. A *Code* is OK or one of the ERR_ values of types.pxd.
+`applying` and `persisting` are the last indexes handed out to be applied and to be written. `stable` is the last durable index.
 """
 
 from libc.stddef cimport size_t

@@ -1,10 +1,4 @@
 # A member's membership status: whether it is founding, is blank, or has lost acknowledged entries.
-#
-# *Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx). The *founding entry* is
-# the first entry of the log, and lists the founders. A member is *blank* if it has never stored a vote or an entry. A
-# *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx). The *host* is the code
-# that drives the Raft core and does its I/O. The *proof build* is a build for the simulator, in which *guards* (safety
-# checks) can be switched off (guards.pxd). Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 
 from libc.stdint cimport int32_t, uint64_t
 

@@ -9,9 +9,6 @@ entry, compared as in votes: by term, then index.
 
 A member adopts the founding entry's configuration as soon as it stores the entry, whatever the member's settings say. New
 members start without a configuration.
-
-The *nonce* is the group's random id. A *promise* is a member's pledge to a leader to vote for no other member for a set
-time (promise.pyx). Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int32_t, uint16_t, uint32_t, uint64_t
@@ -173,7 +170,7 @@ cdef uint64_t founders_digest(const Configuration* c) noexcept nogil:
 
 
 cdef Blob* founding_encode(uint64_t nonce, const Configuration* founders) noexcept nogil:
-    """Null if out of memory."""
+    """Encode the founding entry. Returns null if out of memory."""
     cdef uint16_t counts[2]
     cdef Vec[char] out
     cdef Blob* blob = blob_begin(&out, FOUNDING_HEADER_BYTES + 8 * (founders.voters_count + founders.learners_count))

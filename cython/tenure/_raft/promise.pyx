@@ -11,9 +11,6 @@ leader that asks for more gets less until the higher bound is on disk.
 
 A grant (granting.pyx) binds the member that gave it like a promise, but without the two exceptions (rule 14).
 
-The *hard state* is what a member stores on disk besides its log (types.pxd). A *grant* is a lease that a leader gives to a
-follower. Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
-
 This file implements lease rules 2 to 4.
 """
 
@@ -74,9 +71,7 @@ cdef int64_t promise_make(Raft* r, const Message* m) noexcept nogil:
 
 cdef int64_t promise_remaining(
         const Raft* r, uint64_t candidate, uint64_t term, uint64_t release_term) noexcept nogil:
-    """How much longer a promise forbids this member to vote for `candidate`, which may be itself, in `term`; 0 = it may
-    vote.
-    """
+    """How long this member must still wait to vote for `candidate` (possibly itself) in `term`, or 0."""
     if r.now_ns <= 0 or r.restart_wait_ns != 0:
         return INT64_MAX  # without a clock, the promise must be assumed to hold
     if grants_remaining_ns(r) != 0 and guard_on(r.config.guards_off, GUARD_GRANT_BINDS):

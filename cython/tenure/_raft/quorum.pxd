@@ -1,6 +1,4 @@
 # Quorum arithmetic over a majority or joint configuration. Pure functions on stack arrays.
-#
-# During a change of membership, a *joint* configuration has two *halves*: the incoming and the outgoing voters.
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 

@@ -1,8 +1,8 @@
 """Quorum arithmetic (Raft, section 5.3 and, for joint configurations, section 6).
 
 A joint configuration has two *halves*, the incoming and the outgoing voters, and a decision needs a majority of each. The
-commit index, the confirmed ReadIndex round and the lease's expiry are all computed alike: as the greatest value that a
-quorum reaches. Pure functions, no state, any thread.
+commit index, the confirmed ReadIndex round and the lease's expiry are all computed alike: as the greatest value that a quorum
+reaches. The functions are pure and thread-safe.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
@@ -16,7 +16,7 @@ cdef int64_t quorum_selection(int64_t* values, int32_t count) noexcept nogil:
     cdef int64_t value
     if count == 0:
         return INT64_MAX
-    for i in range(1, count):  # insertion sort: a handful of members
+    for i in range(1, count):  # insertion sort, because groups are small
         value = values[i]
         j = i - 1
         while j >= 0 and values[j] > value:

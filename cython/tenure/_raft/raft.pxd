@@ -1,8 +1,8 @@
-# The pure Raft state machine: what a host calls.
+# The host's interface to the pure Raft state machine.
 #
-# One thread at a time. There is no thread, lock, clock, socket or file inside. Every input brings the clock reading `now_ns`
-# that its caller took (0 = the clock could not be read). Every output is in a *Ready*, a batch of things to write, send and
-# apply (types.pxd). The same inputs give the same outputs.
+# Not thread-safe. The core uses no threads, locks, clocks, sockets or files. Every input includes the caller's clock reading
+# `now_ns` (0 = the clock could not be read). All output is returned in a *Ready*, a batch of things to write, send and apply
+# (types.pxd). The core is deterministic.
 #
 # Order of a host's pass: inputs (`raft_step`, `raft_tick`, `raft_propose`, ...), then `raft_has_ready` / `raft_ready`; send
 # `messages`; write `hard`, `snapshot`, `entries`; when durable, `raft_appended(number)` and then send `after_append` of every
@@ -10,22 +10,14 @@
 # Writes are acknowledged in order.
 # A function that returns a Code leaves the member unchanged unless it returns OK; ERR_MEMORY and ERR_INVARIANT fail it.
 #
-# Members: a new member starts with an empty configuration and waits for the log; a leader learns of it by applying the
-# change that adds it (`raft_propose_conf_change`, as a learner first, promoted when its progress has caught up). A host
-# connects to every member of the configuration and keeps receiving from every host that connects: a newcomer hears its
-# leader before it knows any configuration, and a removed member is told in one last heartbeat. A leader that applied its
-# own removal refuses proposals with ERR_REMOVED and steps down when the remaining members know of it (`on_removal`); its
-# host should keep running until then.
+# Members: a new member starts with an empty configuration and waits for the log; a leader learns of it by applying the change
+# that adds it (`raft_propose_conf_change`, as a learner first, promoted when its progress has caught up). A host connects to
+# every member of the configuration and keeps receiving from every host that connects: a joining member hears from its leader
+# before it knows any configuration, and a removed member is notified by one last heartbeat. A leader that applied its own
+# removal refuses proposals with ERR_REMOVED and steps down when the remaining members know of it (`on_removal`); its host
+# should keep running until then.
 #
-# Terms:
-# - The *host* is the code that drives the Raft core and does its I/O.
-# - A *Code* is OK or one of the ERR_ values of types.pxd.
-# - A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx).
-# - The promises of a majority give the leader its *lease*, the right to answer reads alone (lease_rule.pyx).
-# - A leader that has given up its lease may *release* the promises, so that a successor can be elected at once.
-# - A *grant* is a lease that the leader gives to a follower, the grant's *holder* (granting.pyx).
-# - A *lease word* is the atomic from which reader threads load the expiry of a lease (_core/lease.pxd).
-# - Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
+# Numbered rules and hazards (Hnn) throughout this folder refer to docs/internals/lease-safety.md.
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 

@@ -7,13 +7,12 @@ know each other, so a fixed order can keep them apart without that delay:
     first turn  T + MARGIN_TICKS + position x T / 10 of silence
     next turns  the order repeats after every voter has had its turn, until 2 T of silence
 
-A turn only asks for pre-votes, which spends no term. So a voter that is behind or dead costs one turn (H61). Promises, votes
-and the comparison of logs are untouched (H59). The rotation keeps one server from becoming the leader of all groups.
+A turn only asks for pre-votes, which does not advance the term. So a voter that is behind or dead costs one turn (H61).
+Promises, votes and the comparison of logs are untouched (H59). The rotation keeps one server from becoming the leader of all
+groups.
 
 Over slow links, turns overlap, and two pre-candidates would split the vote every time. So a pre-candidate that grants a
 pre-vote to an earlier voter gives up its own turns (H62).
-
-A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx).
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t

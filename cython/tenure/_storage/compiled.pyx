@@ -1,6 +1,6 @@
 """The write-ahead log, snapshot files and the data directory.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are listed in dependency order.
 """
 
 include "error.pyx"            # errors as structs and as exceptions
@@ -14,4 +14,4 @@ include "snapshot_file.pyx"    # snapshot files
 include "wal_recovery.pyx"     # reads the log back
 include "wal.pyx"              # writes the log
 include "inspection.pyx"       # reads a log for tools
-include "time_note.pyx"        # the group's time across a restart
+include "time_note.pyx"        # preserves the group's time across restarts

@@ -4,23 +4,23 @@ from libc.stdint cimport uint8_t, uint64_t
 
 cdef struct Directory:
     char path[512]
-    int lock_fd                 # held until directory_close; the kernel drops it with the process
-    uint64_t start_counter      # synced before directory_open returns; grows with every start
-    bint fresh                  # was empty: this host never joined anything
+    int lock_fd                 # held until directory_close; the kernel releases it if the process dies
+    uint64_t start_counter      # synced before directory_open returns; incremented at every start
+    bint fresh                  # the directory was empty, so this host has never joined a group
     bint sync
-    int name_error              # errno of a new directory whose name could not be synced in its parent, and only that; else 0
-    bint has_log                # a log was begun here: a directory without one has lost it
+    int name_error              # the non-fatal errno from syncing a new directory's parent, or 0
+    bint has_log                # a log was created here, so a missing log means data loss
     bint has_mark               # the file `reached` belongs to this log (mark.pyx)
     uint8_t cluster_id[16]
     uint64_t host_id            # the id in the settings that created the directory
-    uint64_t member_id          # in its group: `host_id`, unless the group gave it another
+    uint64_t member_id          # equals `host_id`, unless the group assigned a different id
 
-# Creates what is missing, locks, checks cluster id, host id and format version, counts this start and syncs. Null with
-# `error`: STORAGE_LOCKED, STORAGE_FOREIGN, STORAGE_NEWER_FORMAT,
-# STORAGE_BAD_DIRECTORY (foreign files, damaged identity), STORAGE_IO, STORAGE_FULL.
+# Creates the directory if needed, locks it, checks the cluster id, host id and format version, and durably increments the
+# start counter. On failure, returns null and sets `error` to STORAGE_LOCKED, STORAGE_FOREIGN, STORAGE_NEWER_FORMAT,
+# STORAGE_BAD_DIRECTORY (foreign files, damaged identity), STORAGE_IO or STORAGE_FULL.
 cdef Directory* directory_open(
     const char* path, const uint8_t* cluster_id, uint64_t host_id, bint sync, StorageError* error) noexcept nogil
-# From now on the host is `member_id` in its group and has been started `start_counter` times: durable on return. 0, or an errno
-# and nothing has changed. One thread at a time, none while the log is opened.
+# Durably sets the member id and the start counter. Returns 0, or an errno and changes nothing. Not thread-safe, and must not
+# be called while the log is being opened.
 cdef int directory_identify(Directory* directory, uint64_t member_id, uint64_t start_counter) noexcept nogil
 cdef void directory_close(Directory* directory) noexcept nogil

@@ -1,8 +1,8 @@
 """Opens a host's data directory: checks its identity, locks it, and counts the start.
 
-Two small files beside the log: `lock`, held for as long as the directory is open (its content, the owner's process id, is
-for people), and `identity`, replaced as a whole (temporary name, sync, rename, sync of the directory) by every start.
-One thread at a time; owns the lock; never touches a directory that is not certainly its own.
+The file `lock` is locked while the directory is open; it contains the owner's process id, for information only. The file
+`identity` is replaced atomically at every start (write a temporary file, sync, rename, sync the directory). A directory that
+may belong to something else is never modified. Not thread-safe.
 """
 
 cimport cython
@@ -21,11 +21,11 @@ import os
 from tenure.errors import InvalidArgument
 
 cdef enum:
-    FILE_NAME_BYTES = 96        # room for a file name after the directory's path
+    FILE_NAME_BYTES = 96        # space for a file name after the directory's path
 
 
 cdef int write_identity(const Directory* directory) noexcept nogil:
-    """Durably replace `identity` with the struct's values. 0 or an errno."""
+    """Durably replace `identity` with the struct's values. Returns 0 or an errno."""
     cdef char temporary[PATH_BYTES]
     cdef char final[PATH_BYTES]
     cdef IdentityFile identity
@@ -59,14 +59,14 @@ cdef bint is_ours(const char* name) noexcept nogil:
     """Whether this file may exist in a directory that has no identity yet."""
     return (
         strcmp(name, b"lock") == 0 or strcmp(name, b"identity.new") == 0 or strcmp(name, b"lost+found") == 0
-        or strcmp(name, b"members") == 0 or strcmp(name, b"members.new") == 0   # left when unsynced bytes were lost
+        or strcmp(name, b"members") == 0 or strcmp(name, b"members.new") == 0   # may be left over after a crash
         or strcmp(name, b"time") == 0 or strcmp(name, b"version") == 0 or strcmp(name, b"version.new") == 0
         or strcmp(name, b"reached") == 0 or strncmp(name, b".", 1) == 0
     )
 
 
 cdef bint check_empty(const Directory* directory, StorageError* error) noexcept nogil:
-    """A directory without identity holds nothing else."""
+    """Check that a directory without an identity file contains no unexpected files."""
     cdef Vec[FileName] names
     cdef char path[PATH_BYTES]
     cdef size_t i
@@ -87,7 +87,7 @@ cdef bint check_empty(const Directory* directory, StorageError* error) noexcept 
 
 
 cdef bint load_identity(const char* path, IdentityFile* identity, bint* exists, StorageError* error) noexcept nogil:
-    """Read and verify an identity file. False with the error filled in; a missing file is not an error."""
+    """Read and verify an identity file. Returns False and sets `error` on failure; a missing file is not an error."""
     cdef uint64_t size = 0
     cdef size_t got = 0
     cdef int fd
@@ -131,7 +131,7 @@ cdef void adopt_identity(Directory* directory, const IdentityFile* identity) noe
 
 
 cdef bint read_identity(Directory* directory, StorageError* error) noexcept nogil:
-    """Compare the identity with what the caller expects; a new directory gets one by `write_identity` later."""
+    """Check the stored identity against the expected one. For a new directory, `write_identity` creates it later."""
     cdef char path[PATH_BYTES]
     cdef IdentityFile identity
     cdef bint exists = False
@@ -163,7 +163,7 @@ cdef bint take_lock(Directory* directory, StorageError* error) noexcept nogil:
 
 
 cdef Directory* directory_new(const char* path, StorageError* error) noexcept nogil:
-    """An unlocked directory that knows only its path. Null with `error` filled in."""
+    """Allocate an unlocked `Directory` for `path`. Returns null and sets `error` on failure."""
     cdef Directory* directory
     memset(error, 0, sizeof(StorageError))
     if strlen(path) + FILE_NAME_BYTES > sizeof(directory.path):
@@ -196,7 +196,7 @@ cdef Directory* directory_open(
         directory.start_counter += 1
         directory.has_mark = directory.has_mark and sync
         if directory.fresh and sync:
-            # even if it existed: a killed process may have created it without syncing
+            # Sync even if the directory existed: a killed process may have created it without syncing.
             result = directory_sync_name(path)
             if result not in (0, EIO, ENOSPC, EDQUOT, ENOMEM):
                 # The disk works, but the parent belongs to another user, is read-only, or does not support syncing.
@@ -212,8 +212,9 @@ cdef Directory* directory_open(
 
 
 cdef Directory* directory_inspect(const char* path, bint holds_lock, StorageError* error) noexcept nogil:
-    """For reading only: nothing is locked, made or written. The directory's own identity is trusted. Null with `error`,
-    also where the directory is locked, unless the caller says that it holds the lock.
+    """Open a directory read-only, without locking it, and accept its stored identity.
+
+    Returns null and sets `error` on failure. A locked directory is a failure unless `holds_lock` is set.
     """
     cdef Directory* directory = directory_new(path, error)
     cdef char lock[PATH_BYTES]
@@ -252,7 +253,7 @@ cdef int directory_identify(Directory* directory, uint64_t member_id, uint64_t s
 
 
 cdef int directory_mark_log(Directory* directory) noexcept nogil:
-    """The log of this directory now exists and is durable: from now on its absence is a loss. 0 or an errno."""
+    """Record that a durable log exists, so that a missing log is detected as data loss. Returns 0 or an errno."""
     if directory.has_log:
         return 0
     directory.has_log = True
@@ -260,7 +261,7 @@ cdef int directory_mark_log(Directory* directory) noexcept nogil:
 
 
 cdef int directory_note_mark(Directory* directory) noexcept nogil:
-    """The log and its mark now exist and are durable. 0 or an errno."""
+    """Record that the log and its sync mark exist and are durable. Returns 0 or an errno."""
     directory.has_log = directory.has_mark = True
     return write_identity(directory)
 
@@ -273,12 +274,12 @@ cdef void directory_close(Directory* directory) noexcept nogil:
     free(directory)
 
 
-# ---- edge: tools that inspect a directory before they open it ----
+# ---- Python interface, for tools that inspect a directory before opening it ----
 
 def identity_of(path) -> tuple[bytes, int, int, int] | None:
-    """Whose directory this is: (cluster id, host id, how often it was started, member id); None where no identity is.
+    """Return the directory's (cluster id, host id, start count, member id), or None if it has no identity file.
 
-    The host id is the one of the settings that made it, the member id the one in its group.
+    The host id comes from the settings that created the directory. The member id is the id within the group.
 
     Raises:
         StorageError: the identity cannot be read, is damaged, or was written by a newer tenure.

@@ -1,4 +1,4 @@
-"""Errors of the storage package: a struct below the Python edge, an exception of `tenure.errors` at it. Pure."""
+"""Converts the storage package's error structs to the exceptions of `tenure.errors`."""
 
 from libc.errno cimport EACCES, EDQUOT, EIO, EMFILE, ENFILE, ENOSPC, ENOTEMPTY, EPERM
 from libc.stdint cimport int32_t, uint64_t
@@ -73,7 +73,7 @@ cdef object storage_exception(const StorageError* error):
 
 
 cdef str bad_directory_of(const StorageError* error):
-    """The directory of a STORAGE_BAD_DIRECTORY. With ENOTEMPTY it has no identity, and the path is one of its entries."""
+    """Return the directory that a STORAGE_BAD_DIRECTORY refers to. With ENOTEMPTY, `error.path` is a file in it."""
     path = os.fsdecode(error.path)
     return os.path.dirname(path) if error.errno_value == ENOTEMPTY else path
 
@@ -88,7 +88,7 @@ cdef str describe_bad_directory(const StorageError* error):
 
 
 cdef str finding_of(const StorageError* error):
-    """What is wrong with the file of a STORAGE_CORRUPT."""
+    """Describe what is wrong with the file in a STORAGE_CORRUPT error."""
     if error.detail == DETAIL_OTHER_MACHINE:
         return (
             "is intact, but this state machine cannot load it. Open the directory with the code that wrote it: a `Replicated` "
@@ -128,7 +128,7 @@ cdef bint has_files_of_tenure(directory) except -1:
 
 
 cdef bint had_member(directory) except -1:
-    """Whether the directory has parts of a member. A folder of other files must not be emptied."""
+    """Whether the directory contains a member's files. If not, the user must not be advised to empty it."""
     names = names_in(directory)
     if WORK_FOLDERS.intersection(names):
         return False    # a command was interrupted, and must be repeated
@@ -149,7 +149,7 @@ cdef object version_of(path):
 
 
 def owner_of(path, number) -> str:
-    """Describe the owner of the path, or of the nearest directory that can be seen, if the error was about permissions."""
+    """For a permission error, describe the owner of the path or of its nearest accessible ancestor."""
     if number not in (EACCES, EPERM):
         return ""
     path = os.path.abspath(path)

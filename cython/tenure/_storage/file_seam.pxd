@@ -1,7 +1,7 @@
-# Every file operation of the storage package. Each answers 0 or an errno; any thread.
+# All file operations of the storage package. They are thread-safe, and return 0 or an errno.
 #
-# In production these are the system calls with their loops around interruptions and short counts, and one check of a null
-# pointer. Tests put faults behind that pointer: see `file_seam.pyx`.
+# In production these are system calls, retried after EINTR and short counts, at the extra cost of one null check. Tests
+# install hooks to inject faults; see `file_seam.pyx`.
 
 from libc.stdint cimport uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -12,15 +12,15 @@ cdef enum:
     PATH_BYTES = 512
 
 cdef enum OpenHow:
-    OPEN_EXISTING = 0           # for reading and writing, like the next
-    OPEN_CREATE = 1             # makes the file where it is missing, and empties it where it is not
+    OPEN_EXISTING = 0           # read-write
+    OPEN_CREATE = 1             # read-write; creates or truncates the file
     OPEN_READ_ONLY = 2
 
 cdef struct FileName:
     char text[256]
 
 
-# From now on, the calling thread waits while the process has no free descriptor, until `stop` is set. Others get the errno.
+# Makes the calling thread wait for a free descriptor, until `stop` is set, instead of failing with EMFILE or ENFILE.
 cdef void file_await_descriptors(atomic[uint32_t]* stop) noexcept nogil
 cdef int directory_list(const char* path, Vec[FileName]* names) noexcept nogil
 
@@ -38,9 +38,9 @@ cdef struct FileHooks:
     int (*rename)(const char* old, const char* new) noexcept nogil
     int (*unlink)(const char* path) noexcept nogil
     int (*exists)(const char* path, bint* exists) noexcept nogil
-    bint (*has_lost_name)(int fd, const char* path, uint64_t* inode) noexcept nogil             # null: never
+    bint (*has_lost_name)(int fd, const char* path, uint64_t* inode) noexcept nogil             # optional
     int (*directory_sync)(const char* path) noexcept nogil
     int (*directory_list)(const char* path, Vec[FileName]* names) noexcept nogil
 
-cdef void file_hooks_install(const FileHooks* hooks) noexcept nogil     # null: none
+cdef void file_hooks_install(const FileHooks* hooks) noexcept nogil     # null uninstalls them
 cdef const FileHooks* file_hooks_production() noexcept nogil            # the system calls themselves

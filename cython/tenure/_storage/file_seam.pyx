@@ -1,10 +1,10 @@
 """Every file operation of the storage package goes through here, and only here.
 
-Two layers: the loops that callers use (all bytes or an errno), and below them one table of primitive operations. In
-production the table is the system calls. A test installs another one before anything is opened (`file_faults.pyx`),
-which loses what was not synced, stalls, fails or writes short; so the loops above are under test as well.
+There are two layers: retry loops that transfer all bytes or return an errno, and below them a table of primitive operations.
+In production the table holds the system calls. Tests replace it before opening anything (`file_faults.pyx`) to drop unsynced
+data, stall, fail or write short, which also exercises the retry loops.
 
-Any thread; owns nothing; never retries a sync.
+Thread-safe. A failed sync is never retried.
 """
 
 from libc.errno cimport EACCES, EAGAIN, EEXIST, EINTR, EINVAL, EIO, EMFILE, ENFILE, ENOENT, EOPNOTSUPP, errno
@@ -253,9 +253,7 @@ cdef inline const FileHooks* table() noexcept nogil:
 # ---- what callers use ----
 
 cdef void path_join(char* into, const char* folder, const char* name) noexcept nogil:
-    """Writes `folder/name` into PATH_BYTES. What does not fit is cut; `directory_open` leaves space for every name of
-    ours.
-    """
+    """Write `folder/name`, truncated to PATH_BYTES. `directory_open` ensures that all of tenure's file names fit."""
     cdef size_t at = 0
     while folder[0] != 0 and at < PATH_BYTES - 2:
         into[at] = folder[0]
@@ -276,11 +274,11 @@ cdef void file_await_descriptors(atomic[uint32_t]* stop) noexcept nogil:
 
 
 cdef bint waited_for_descriptor(int result) noexcept nogil:
-    """Whether to try again. Such a call has failed before it did anything, so no sync is repeated."""
+    """Sleep if out of descriptors, and return whether to retry. The failed call had no effect, so no sync is repeated."""
     if (result != EMFILE and result != ENFILE) or stop_of_thread == NULL:
         return False
     usleep(10000)
-    return (<atomic[uint32_t]*>stop_of_thread).load(memory_order_relaxed) == 0      # relaxed: it is polled
+    return (<atomic[uint32_t]*>stop_of_thread).load(memory_order_relaxed) == 0      # relaxed: only a polled flag
 
 
 cdef int file_open(const char* path, OpenHow how, int* fd) noexcept nogil:
@@ -295,7 +293,7 @@ cdef void file_close(int fd) noexcept nogil:
 
 
 cdef bint file_has_lost_name(int fd, const char* path, uint64_t* inode) noexcept nogil:
-    """Whether `path` certainly no longer names the open file. `inode` remembers the file between calls; it begins as 0."""
+    """Whether the open file was definitely deleted or moved. `inode` caches its inode number, and must start as 0."""
     cdef const FileHooks* hooks = table()
     return hooks.has_lost_name != NULL and hooks.has_lost_name(fd, path, inode)
 
@@ -305,7 +303,7 @@ cdef int file_size(int fd, uint64_t* size) noexcept nogil:
 
 
 cdef int file_read(int fd, void* into, size_t size, uint64_t offset, size_t* got) noexcept nogil:
-    """Reads less only at the end of the file."""
+    """Read `size` bytes, or fewer at the end of the file."""
     cdef ssize_t count
     got[0] = 0
     while got[0] < size:
@@ -360,7 +358,7 @@ cdef int file_sync(int fd) noexcept nogil:
 
 
 cdef int file_rename(const char* old, const char* new) noexcept nogil:
-    """A name is durable once its directory was synced."""
+    """Rename a file. The new name is durable only after the directory is synced."""
     return table().rename(old, new)
 
 
@@ -396,7 +394,7 @@ cdef int directory_make(const char* path) noexcept nogil:
 
 
 cdef int directory_sync_name(const char* path) noexcept nogil:
-    """The directory's own name becomes durable, as far as the one above may be opened at all."""
+    """Sync the parent of `path`, so that the directory entry for `path` is durable."""
     cdef char above[PATH_BYTES]
     cdef size_t length = strlen(path), i
     if length >= PATH_BYTES:
@@ -415,8 +413,9 @@ cdef int directory_sync_name(const char* path) noexcept nogil:
 
 
 cdef int file_lock(const char* path, int* fd) noexcept nogil:
-    """A lock that goes with the process, or with the last of those forked from it that keeps the descriptor; EWOULDBLOCK
-    while another has it. `file_unlock` ends it for all of them, and closes the descriptor.
+    """Lock the file, or return EWOULDBLOCK if it is already locked.
+
+    Forked children share the lock. It lasts until all copies of the descriptor are closed, or until `file_unlock`.
     """
     cdef int result
     fd[0] = posix_open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
@@ -432,7 +431,7 @@ cdef int file_lock(const char* path, int* fd) noexcept nogil:
 
 
 cdef void file_unlock(int fd) noexcept nogil:
-    lock_whole_file(fd, F_UNLCK)    # closing alone does not, while a forked child has the descriptor too
+    lock_whole_file(fd, F_UNLCK)    # close() would not unlock while a forked child shares the descriptor
     posix_close(fd)
 
 
@@ -450,8 +449,8 @@ cdef int file_is_locked(const char* path, bint* locked) noexcept nogil:
 
 
 cdef void file_lock_sign(int fd) noexcept nogil:
-    """Writes the owner's process id for people; best effort."""
-    # never through the table: a seam that holds bytes back would keep the descriptor, and so the lock
+    """Write this process's id into the lock file, for diagnostics. Errors are ignored."""
+    # Bypass the hooks: a hook that buffers writes would keep the descriptor open, and the lock held.
     cdef char owner[32]
     cdef int length = snprintf(owner, sizeof(owner), b"%d\n", getpid())
     if system_truncate(fd, 0) == 0:

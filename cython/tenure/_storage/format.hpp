@@ -1,5 +1,5 @@
-// The disk formats: the structs of the identity file, the mark, log segments and snapshot files, in the byte order of every machine we
-// build for, and their checksums. Changing anything here means a new version. Pure functions; no state.
+// The on-disk structs and checksums of the identity file, the sync mark, log segments and snapshot files. All are
+// little-endian. Any change here requires a new format version.
 //
 // A segment is a SegmentHeader and then batches, end to end; after the last one there are zeros. A batch is a
 // BatchHeader and records; a record is a RecordHeader and its payload, padded to 8 bytes.
@@ -21,7 +21,7 @@ constexpr uint32_t OLDEST_IDENTITY_VERSION = 2;
 constexpr uint64_t MAX_SEGMENT_BYTES = uint64_t{1} << 40;  // the largest size that a header may declare
 constexpr uint32_t BATCH_MAGIC = 0x48435442;  // "BTCH"
 
-constexpr uint32_t IDENTITY_HAS_LOG = 1;  // a log was begun here: its absence is a loss
+constexpr uint32_t IDENTITY_HAS_LOG = 1;  // a log was created, so a missing log means data loss
 // Every start since the file `reached` was made has kept it up to date. Releases up to 103f9ecf clear the flag.
 constexpr uint32_t IDENTITY_HAS_MARK = 2;
 constexpr uint32_t BATCH_CLOSES = 1;      // the last batch of a segment; a later segment exists
@@ -29,18 +29,18 @@ constexpr uint32_t BATCH_CLOSES = 1;      // the last batch of a segment; a late
 constexpr uint16_t RECORD_HARD_STATE = 1;
 constexpr uint16_t RECORD_ENTRY = 2;
 constexpr uint16_t RECORD_SNAPSHOT = 3;
-constexpr uint16_t RECORD_LAST_INDEX = 4;     // where a group's entries end, in the base of a segment
+constexpr uint16_t RECORD_LAST_INDEX = 4;     // a group's last index; part of a segment's base
 constexpr uint16_t RECORD_OLDEST_NEEDED = 5;  // segments before this one may be gone
 
-constexpr uint8_t RECORD_IS_BASE = 1;  // repeats what older segments say: read only where those are gone
-constexpr uint8_t SNAPSHOT_VOIDS = 2;  // entries above the snapshot are of another history
+constexpr uint8_t RECORD_IS_BASE = 1;  // summarises older segments; replayed only if they were deleted
+constexpr uint8_t SNAPSHOT_VOIDS = 2;  // the snapshot conflicts with the log, so later entries are discarded
 
-// The first 16 bytes and the length of these two headers, and of a snapshot's, never change, in no version: so an older
-// program can tell damage from a newer format.
+// The size and the first 16 bytes of these two headers and of the snapshot header must never change, so that an older release
+// can distinguish corruption from a newer format.
 struct IdentityFile {
     char magic[8];  // "tenureID"
     uint32_t version;
-    uint32_t checksum;  // of all bytes but these four
+    uint32_t checksum;  // covers all other fields
     uint8_t cluster_id[16];
     uint64_t host_id;
     uint64_t start_counter;
@@ -52,11 +52,11 @@ struct IdentityFile {
 struct SegmentHeader {
     char magic[8];  // "tenureWL"
     uint32_t version;
-    uint32_t checksum;  // of all bytes but these four
+    uint32_t checksum;  // covers all other fields
     uint8_t cluster_id[16];
     uint64_t host_id;
     uint64_t sequence;
-    uint64_t salt;  // random: no batch of another segment, or of an earlier use of this file, carries it
+    uint64_t salt;  // random; identifies stale batches from another segment or an earlier use of this file
     uint64_t capacity;
     uint64_t oldest_needed;
     uint8_t unused[56];
@@ -67,21 +67,21 @@ constexpr uint32_t MARK_VERSION = 1;
 struct MarkFile {
     char magic[8];  // "tenureRE"
     uint32_t version;
-    uint32_t checksum;  // of all bytes but these four
+    uint32_t checksum;  // covers all other fields
     uint8_t cluster_id[16];
     uint64_t host_id;
-    uint64_t number;  // of a batch that was synced
+    uint64_t number;  // the number of a synced batch
 };
 
 struct BatchHeader {
     uint32_t magic;
-    uint32_t checksum;  // of the rest of this header, and by `body_checksum` of the whole batch
+    uint32_t checksum;  // covers the rest of this header, including `body_checksum`
     uint64_t salt;
     uint64_t offset;  // of this header in its file
     uint64_t synced;  // everything below was known to be durable when this was written; <= offset
     uint64_t body_bytes;
-    uint64_t number;  // counts the batches of the whole log
-    uint32_t previous;  // the checksum of the batch before, of the segment's header for the first
+    uint64_t number;  // sequence number, continuous across segments
+    uint32_t previous;  // the checksum of the previous batch, or of the segment header for the first batch
     uint32_t body_checksum;
     uint32_t record_count;
     uint32_t flags;
@@ -119,14 +119,14 @@ struct SnapshotPayload {  // member ids follow: voters, outgoing, learners, lear
     uint64_t auto_leave;
 };
 
-// A snapshot file is its header, then chunks (a ChunkHeader and its bytes), then a footer. Each checksum continues the one
-// before, so that no chunk can be left out, doubled or moved.
+// A snapshot file is its header, then chunks (a ChunkHeader and its bytes), then a footer. Each checksum is seeded with the
+// previous one, which detects missing, duplicated and reordered chunks.
 constexpr uint32_t SNAPSHOT_VERSION = 1;
 
 struct SnapshotHeader {
     char magic[8];  // "tenureSN"
     uint32_t version;
-    uint32_t checksum;  // of all bytes but these four
+    uint32_t checksum;  // covers all other fields
     uint8_t cluster_id[16];
     uint32_t group;
     uint32_t auto_leave;
@@ -137,7 +137,7 @@ struct SnapshotHeader {
 };
 
 struct ChunkHeader {
-    uint32_t size;  // of the bytes that follow; 0: this is the footer
+    uint32_t size;  // payload size; 0 marks the footer
     uint32_t checksum;
 };
 

@@ -1,4 +1,4 @@
-"""The on-disk structs and their checksums, as defined in `format.hpp`. Pure."""
+"""The on-disk structs and their checksums, as defined in `format.hpp`."""
 
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 

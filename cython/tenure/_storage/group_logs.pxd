@@ -1,4 +1,4 @@
-# What the log knows of each group while it runs: positions and terms, never payloads. The log's thread only.
+# Per-group log metadata: indexes and terms, without payloads. Used only by the log thread.
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -14,14 +14,14 @@ cdef struct GroupLog:
     bint has_hard
     bint hard_changed           # in the batch under construction
     HardState hard
-    uint64_t durable_commit     # of the last hard state that was written with all the entries before it
+    uint64_t durable_commit     # the last commit index that was written together with its entries
     Snapshot* snapshot          # null = none
-    uint64_t last_index         # of the entries; the snapshot's where there are none
+    uint64_t last_index         # the snapshot's index if there are no entries
     Vec[TermRun] terms          # of the entries above the snapshot
 
 cdef inline uint64_t group_base(const GroupLog* log) noexcept nogil:
     """The index after which the log starts."""
     return log.snapshot.index if log.snapshot != NULL else 0
 
-# Sorted by group. Null: not there, or no memory to create it.
+# Looks up a group in the sorted array. Returns null if it is missing and `create` is false, or if out of memory.
 cdef GroupLog* groups_find(Vec[GroupLog]* groups, uint32_t group, bint create) noexcept nogil

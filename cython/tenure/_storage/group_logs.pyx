@@ -1,7 +1,7 @@
 """The log's table of groups: where each one's entries begin and end, and in which terms.
 
-Terms never fall as indexes rise, so a group's terms are a handful of runs, however many entries there are. That is enough to
-tell whether a snapshot continues the log or replaces it. The log's thread only; owns the runs and the snapshots.
+Terms never decrease within a log, so they are run-length encoded. That is enough to tell whether a snapshot continues the log
+or replaces it. The table owns the runs and the snapshots, and only the log thread uses it.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -44,7 +44,7 @@ cdef bint group_fits(const GroupLog* log, const Entry* entry) noexcept nogil:
 
 
 cdef bint group_append(GroupLog* log, const Entry* entry) noexcept nogil:
-    """False without memory."""
+    """Record an entry's index and term. Returns False if out of memory."""
     cdef TermRun run
     while log.terms.size and log.terms.data[log.terms.size - 1].first_index >= entry.index:
         log.terms.size -= 1
@@ -57,7 +57,7 @@ cdef bint group_append(GroupLog* log, const Entry* entry) noexcept nogil:
 
 
 cdef uint64_t term_at(const GroupLog* log, uint64_t index) noexcept nogil:
-    """The term of an entry; 0 where the log does not know it."""
+    """Return the term of the entry at `index`, or 0 if unknown."""
     cdef size_t i = log.terms.size
     if index > log.last_index:
         return 0
@@ -69,9 +69,7 @@ cdef uint64_t term_at(const GroupLog* log, uint64_t index) noexcept nogil:
 
 
 cdef bint group_snapshot(GroupLog* log, const Snapshot* snapshot, bint* voids) noexcept nogil:
-    """`voids`: the entries above the snapshot are of another history, so the log is empty after it. False without
-    memory.
-    """
+    """Record a snapshot. If it conflicts with the log, drop all entries and set `voids`. False if out of memory."""
     cdef size_t covered = 0
     voids[0] = snapshot.index > group_base(log) and term_at(log, snapshot.index) != snapshot.term
     if log.snapshot == NULL:

@@ -1,8 +1,7 @@
 """Read-only access to a host's log, for tools.
 
-A `LogReader` reads what a start would read, by the same functions, and stops where a start would refuse; it takes no lock,
-writes nothing, and opens every file for reading only. A directory that a process has locked is refused: what it is writing
-would look torn. One thread at a time; owns the open segment.
+A `LogReader` uses the same code as startup recovery, and fails on the same errors, but takes no lock and opens all files
+read-only. It refuses a directory that is locked, because a write in progress would look torn. Not thread-safe.
 """
 
 cimport cython
@@ -78,7 +77,7 @@ cdef object value_of(const RecordHeader* record, const char* at, bint with_data)
 
 
 cdef list records_of(const Vec[char]* body, uint32_t count, bint with_data):
-    """The records of a batch whose checksum holds; None where they do not fill it."""
+    """Decode the records of a verified batch. Returns None if they are malformed or do not fill it exactly."""
     cdef RecordHeader header
     cdef uint64_t at = 0
     found = []
@@ -100,7 +99,7 @@ cdef list records_of(const Vec[char]* body, uint32_t count, bint with_data):
 
 
 def intact_header(bytes content not None) -> tuple[bytes, int] | None:
-    """The cluster's id and the host's id in the content of a segment; None if its header is damaged."""
+    """Return (cluster id, host id) from a segment's header, or None if the header is damaged."""
     cdef SegmentHeader header
     return ((<char*> header.cluster_id)[:16], header.host_id) if read_header(content, &header) else None
 
@@ -113,7 +112,7 @@ cdef bint read_header(bytes content, SegmentHeader* header):
 
 
 def intact_batches(bytes content not None) -> list[records.Batch]:
-    """Every batch in the content of a segment whose checksums hold, also behind damage. A gap shows in the numbers."""
+    """Return all batches with valid checksums, even those after damage. Lost batches leave gaps in the numbering."""
     cdef const char* data = content
     cdef uint64_t size = len(content), at = sizeof(SegmentHeader), begin
     cdef SegmentHeader segment
@@ -145,9 +144,9 @@ def intact_batches(bytes content not None) -> list[records.Batch]:
 
 @cython.final
 cdef class LogReader:
-    """The directory of a host that is not running. With `holds_lock`, the caller has locked it.
+    """Reads the log of a stopped host. Pass `holds_lock` if the caller has locked the directory.
 
-    Raises what `tenure.errors` has below `StorageError`: `CorruptLog` with path and offset where a start would refuse.
+    Raises subclasses of `StorageError`, such as `CorruptLog` (with path and offset) for damage that would prevent startup.
     """
 
     cdef Directory* directory
@@ -181,7 +180,7 @@ cdef class LogReader:
         self.body.release()
 
     cdef int renew(self) except -1:
-        """Reset the log, so that it remembers no error."""
+        """Recreate the `Wal` struct, to clear any earlier error."""
         wal_close(self.wal)
         self.wal = <Wal*> calloc(1, sizeof(Wal))
         if self.wal == NULL:
@@ -221,11 +220,11 @@ cdef class LogReader:
 
     @property
     def segments(self) -> list[int]:
-        """The sequence numbers of the segments, by name alone."""
+        """The sequence numbers of the segments, taken from their file names."""
         return [self.sequences.data[i] for i in range(self.sequences.size)]
 
     def recover(self) -> tuple[dict[int, records.RecoveredGroup], int]:
-        """What a start would find, by group, and where in the last segment it would cut a torn tail off (0: nowhere).
+        """Simulate recovery. Returns the state by group, and the offset of a torn tail in the last segment (0 if none).
 
         A log that ends before the mark is damaged, although a member of a group with fewer than three voters would start.
         """
@@ -257,7 +256,7 @@ cdef class LogReader:
         self.check()
 
     def next_batch(self, *, bint data=False) -> records.Batch | None:
-        """The next batch of the open segment; None at its end, which may be torn. `data`: with the entries' payloads."""
+        """Return the next batch, or None at the segment's end or a torn tail. With `data`, include entry payloads."""
         cdef BatchHeader header
         cdef bint found = False
         cdef uint64_t offset = self.scan.at
@@ -290,7 +289,7 @@ cdef class LogReader:
 
     @property
     def segment(self) -> records.Segment:
-        """The open segment, as far as it was read."""
+        """A summary of the part of the open segment that has been read."""
         if self.scan.fd < 0:
             raise InvalidArgument("no segment is open")
         return records.Segment(

@@ -1,14 +1,14 @@
-"""The mark: a witness, outside the log, of how far the log was synced.
+"""The mark: a separate file that records how far the log was synced.
 
-Within the log, each batch is a witness for those before it, but the last batches have none. Without the mark, damage to
-them looks like a write that a power cut has torn. The mark is written after the log's sync and before the
-acknowledgement, so
+Each batch proves that the batches before it were synced, but nothing in the log proves that for the last ones. Without the
+mark, damage to them would look like a torn write after a power cut. The mark is written after the log is synced and before
+the write is acknowledged, so
 
     mark <= the last synced batch        always: a torn write is never taken for damage
     mark >= the last acknowledged batch  unless the machine lost power before the mark's own, rarer sync
 
-Earlier releases ignore the file, and may cut or replace the log beside it. But each of their starts rewrites `identity`
-without IDENTITY_HAS_MARK, and a mark counts only with that flag. A log that a tool has written lacks the flag, too.
+Earlier releases ignore the file, and may truncate or replace the log without updating it. But they clear IDENTITY_HAS_MARK at
+every start, and the mark is valid only with that flag. Logs written by tools also lack the flag.
 """
 
 from libc.stdint cimport uint64_t
@@ -42,9 +42,7 @@ cdef inline int unless_full(int result) noexcept nogil:
 
 
 cdef uint64_t mark_read(const Directory* directory) noexcept nogil:
-    """The recorded number. 0 if the file is missing, unreadable, damaged, foreign, or was left behind by an earlier
-    release.
-    """
+    """Return the batch number, or 0 if the file is missing, unreadable, damaged, foreign, or stale after a downgrade."""
     cdef char path[PATH_BYTES]
     cdef MarkFile found, expected
     cdef size_t got = 0
@@ -61,7 +59,7 @@ cdef uint64_t mark_read(const Directory* directory) noexcept nogil:
 
 
 cdef int create(const Directory* directory, const char* path, int* fd) noexcept nogil:
-    """Make an empty file. An old one is emptied in place if possible, so that the file's own sync voids the old number."""
+    """Create an empty file. An existing file is truncated if possible, so that syncing the file erases the old number."""
     cdef int result = file_open(path, OPEN_CREATE, fd)
     if result == 0:
         return 0
@@ -72,7 +70,7 @@ cdef int create(const Directory* directory, const char* path, int* fd) noexcept 
 
 
 cdef int mark_open(Mark* mark, Directory* directory, uint64_t number) noexcept nogil:
-    """Begins to keep the mark. On return, the file durably records `number`, whatever it held before."""
+    """Open or create the mark, and durably overwrite it with `number`."""
     cdef char path[PATH_BYTES]
     cdef int result = 0
     cdef bint is_new
@@ -93,7 +91,7 @@ cdef int mark_open(Mark* mark, Directory* directory, uint64_t number) noexcept n
 
 
 cdef int mark_write(Mark* mark, const Directory* directory, uint64_t number) noexcept nogil:
-    """Call only once the batch `number` is durable. Does not sync."""
+    """Record `number` without syncing. That batch must already be durable."""
     if not mark.is_open:
         return 0
     mark.is_synced = False
@@ -108,7 +106,7 @@ cdef int mark_sync(Mark* mark) noexcept nogil:
 
 
 cdef void mark_close(Mark* mark) noexcept nogil:
-    """Does not sync."""
+    """Close the file without syncing it."""
     if mark.is_open:
         file_close(mark.fd)
     mark.is_open = False

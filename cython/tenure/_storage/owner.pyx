@@ -1,10 +1,10 @@
 """Keeps the owner of a data directory when root writes there, as with `sudo` or `docker exec`.
 
-Files have mode 0600, so a single one of root's would lock the service out. The owner of a member's directory is that of its
-file `identity`, since a volume may belong to another user than the service that writes into it. In a directory without a
-member, it is the directory's own.
+Files have mode 0600, so a single root-owned file would lock the service out. The owner is taken from the `identity` file,
+because the volume itself may belong to a different user than the service. If there is no such file, the directory's owner is
+used.
 
-Any thread.
+Thread-safe.
 """
 
 from libc.stdio cimport snprintf
@@ -37,16 +37,16 @@ cdef bint find_owner(const char* path, struct_stat* owner) noexcept nogil:
 
 
 cdef void pass_to_owner(const char* path) noexcept nogil:
-    """Call it for each file or directory that was just made. It does nothing unless this process runs as root."""
+    """When running as root, chown a newly created file or directory to the data directory's owner."""
     cdef struct_stat owner, made
     if geteuid() != 0 or not find_owner(path, &owner) or owner.st_uid == 0 or lstat(path, &made) != 0:
         return
-    # A link could lead to a file elsewhere, which must remain root's.
+    # Skip links: their target could be an unrelated file that must stay owned by root.
     if made.st_uid == 0 and not S_ISLNK(made.st_mode) and (S_ISDIR(made.st_mode) or made.st_nlink == 1):
-        lchown(path, owner.st_uid, owner.st_gid)        # where root may not do this, the service's error names the file
+        lchown(path, owner.st_uid, owner.st_gid)        # if this fails, the service later reports which file it cannot open
 
 
 def keep_owner(path) -> None:
-    """If this process runs as root, give a file or directory that it has just made to the owner of the directory above."""
+    """When running as root, chown a newly created file or directory to the owner of its parent."""
     cdef bytes name = os.fsencode(path)
     pass_to_owner(name)

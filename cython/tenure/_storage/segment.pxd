@@ -1,4 +1,4 @@
-# The segment operations that the log writer and recovery share: naming, writing and closing. The log's thread.
+# The segment operations that the log writer and recovery share: naming, writing and closing. Log thread only.
 
 cdef enum:
     RESERVE_BYTES = 32768       # at most an eighth of a segment, for records other than entries on a full disk

@@ -1,13 +1,12 @@
-"""Segments: their names, the batch at their tail, and how they end.
+"""Names log segments, appends batches to them, and closes them.
 
-A batch is sealed (its header filled in, both checksums) and written by one pwrite and one fdatasync. Each batch names the
-checksum of the one before, so none can be left out, and repeats its own offset and the segment's salt, so none that is
-found can be left over from an earlier use of the file.
+A batch is sealed (its header and checksums are filled in) and written with one pwrite and one fdatasync. Each batch includes
+the previous batch's checksum, to detect missing batches. It also includes its own offset and the segment's salt, to detect
+stale data from an earlier use of the file.
 
-A preallocated block that is written for the first time costs its sync an update of the file's metadata; one that was written
-before does not. So a small batch that reaches new blocks takes zeros for the next ones along, under the same sync: most
-syncs find their blocks written (`benchmarks/segments.py`), and the bytes after the tail are still zeros. The log's
-thread only.
+The first write to a preallocated block makes the next sync update the file's metadata as well. So when a small batch reaches
+a new block, the following blocks are zero-filled in the same sync, and most later syncs avoid that cost
+(`benchmarks/segments.py`). Used only by the log thread.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -19,7 +18,7 @@ from tenure._storage.format cimport BATCH_CLOSES, BATCH_MAGIC, BatchHeader, batc
 
 cdef enum:
     ZERO_AHEAD_BYTES = 256 << 10
-    SMALL_BATCH_BYTES = 64 << 10    # a larger one costs more than its metadata, and zeros would double its bytes
+    SMALL_BATCH_BYTES = 64 << 10    # for larger batches, zero-filling would double the I/O for little gain
 
 cdef char zeros[ZERO_AHEAD_BYTES]   # never written
 
@@ -35,7 +34,7 @@ cdef void segment_path(const Wal* wal, uint64_t sequence, char* into) noexcept n
 
 
 cdef bint segment_sequence(const char* name, uint64_t* sequence) noexcept nogil:
-    """False: not the name of a segment."""
+    """Parse the sequence number from a file name. Returns False if the file is not a segment."""
     cdef size_t i
     cdef uint64_t value = 0
     if strlen(name) != 24 or strncmp(name, b"wal-", 4) != 0 or strncmp(name + 20, b".log", 4) != 0:
@@ -52,7 +51,7 @@ cdef bint segment_sequence(const char* name, uint64_t* sequence) noexcept nogil:
 
 
 cdef int wal_fail(Wal* wal, int code, int errno_value, uint64_t offset, const char* path) noexcept nogil:
-    """Stops the log: the first error stays. Returns its code."""
+    """Mark the log as failed. Only the first error is kept, and its code is returned."""
     if wal.error.code == 0:
         storage_error_set(&wal.error, code, errno_value, offset, path)
     return wal.error.code
@@ -64,7 +63,7 @@ cdef int wal_fail_errno(Wal* wal, int errno_value, uint64_t offset, const char* 
 
 cdef void batch_seal(
         const Wal* wal, BatchHeader* batch, uint64_t body_bytes, uint32_t record_count, uint32_t flags) noexcept nogil:
-    """Fills in the header that precedes a body of `body_bytes`, for the batch that comes next at `offset`."""
+    """Fill in the header of the next batch. The body, of `body_bytes`, follows the header in memory."""
     memset(batch, 0, sizeof(BatchHeader))
     batch.magic = BATCH_MAGIC
     batch.salt = wal.salt
@@ -80,7 +79,7 @@ cdef void batch_seal(
 
 
 cdef int zero_ahead(Wal* wal, uint64_t size, uint64_t end) noexcept nogil:
-    """Zeroes some blocks ahead of a small batch that ends at `end`, under the same sync. 0 or an errno."""
+    """Zero-fill the blocks after a small batch that ends at `end`. Returns 0 or an errno."""
     cdef int result = 0
     cdef uint64_t until
     if end <= wal.zeroed:
@@ -95,7 +94,7 @@ cdef int zero_ahead(Wal* wal, uint64_t size, uint64_t end) noexcept nogil:
 
 
 cdef int batch_write(Wal* wal, BatchHeader* batch) noexcept nogil:
-    """Writes the sealed batch at the tail and syncs. 0 or an errno; the tail moves only when all of it is durable."""
+    """Write the sealed batch at the tail and sync. Returns 0 or an errno. The tail advances only on success."""
     cdef uint64_t size = sizeof(BatchHeader) + batch.body_bytes
     cdef int result = file_write(wal.fd, batch, size, wal.tail)
     if result == 0 and not batch.flags & BATCH_CLOSES:
@@ -115,7 +114,7 @@ cdef int batch_write(Wal* wal, BatchHeader* batch) noexcept nogil:
 
 
 cdef int segment_close(Wal* wal) noexcept nogil:
-    """Writes the last batch of the current segment, which says that there is a next one."""
+    """Write the closing batch, which records that another segment follows."""
     cdef BatchHeader closing
     batch_seal(wal, &closing, 0, 0, BATCH_CLOSES)
     return batch_write(wal, &closing)

@@ -1,4 +1,4 @@
-"""Reads and writes the file `time`, which carries the group's time across a restart. One thread at a time."""
+"""Reads and writes the file `time`, which carries the group's time across a restart. Not thread-safe."""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
@@ -14,7 +14,7 @@ cdef enum:
 cdef struct NoteHead:
     char magic[8]
     uint32_t version
-    uint32_t offset_low         # of the writer's time namespace. Earlier releases leave both halves zero.
+    uint32_t offset_low         # the writer's time namespace offset; earlier releases leave both halves zero
     char boot_id[36]
     uint32_t offset_high
 
@@ -24,9 +24,9 @@ cdef struct Note:
 
 
 cdef bint head_now(NoteHead* head) noexcept nogil:
-    """What a note of this clock begins with. False where the system does not name its boot.
+    """Fill in the file header for the current boot. Returns False if the boot id is unavailable.
 
-    Another time namespace has another clock, so its note counts as that of another boot.
+    A different time namespace has a different clock, and is treated like a different boot.
     """
     cdef uint64_t offset_ns = <uint64_t>clock_offset_ns()
     cdef size_t got = 0
@@ -101,5 +101,5 @@ def read_note(bytes directory not None, uint32_t group, int64_t now_ns) -> int |
 
 
 def write_note(bytes directory not None, uint32_t group, int64_t now_ns, int64_t ahead_ns) -> None:
-    """Remember it for the next process of this boot."""
+    """Save the group's clock offset for the next process in this boot."""
     time_note_write(directory, group, now_ns, ahead_ns)

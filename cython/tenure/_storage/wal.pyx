@@ -1,27 +1,27 @@
 """The write-ahead log of one host: batches of records in preallocated segments, one sync for everything in a batch.
 
-What is added gathers in memory, laid out as it will be on disk; `wal_flush` writes it once and syncs once. Hard state
-and entries of every group share the batch, so they become durable together or not at all.
+Records are buffered in their on-disk format; `wal_flush` writes once and syncs once. Hard state and entries of every group
+share the batch, so they become durable together or not at all.
 
-**Turning over.** A batch that does not fit begins the next segment: its first batch holds the *base* (every group's hard
-state, snapshot position and last index) and then the batch itself. The file is written and synced under a temporary name,
-renamed, the directory synced, and last the old segment gets a closing batch. So a segment that is visible has a
-complete first batch; every segment but the last is closed; and older segments can be deleted as soon as no group's
-entries above its snapshot are in them.
+**Rotation.** A batch that does not fit begins the next segment: its first batch holds the *base* (every group's hard state,
+snapshot position and last index) and then the batch itself. The file is written and synced under a temporary name, renamed,
+the directory synced, and last the old segment gets a closing batch. So a segment that is visible has a complete first batch;
+every segment but the last is closed; and older segments can be deleted as soon as no group's entries above its snapshot are
+in them.
 
-**A full disk.** Blocks are allocated when a segment is made, so that the disk is full only when the next one cannot be made.
-The end of each segment is a reserve. While the next segment cannot be made, batches without entries go there: terms, votes
-and promises still persist, before and after a restart, and so do the snapshots by which segments can be deleted and
-room is made. A batch with entries stops the log with STORAGE_FULL, but its hard states are still written to the reserve.
+**A full disk.** Segments are preallocated, so a full disk shows up only when the next segment is created. The end of each
+segment is reserved for that case, and takes batches without entries. So terms, votes and promises can still be stored, even
+after a restart, and so can the snapshot records that allow old segments to be deleted. A batch with entries stops the log
+with STORAGE_FULL, but its hard states are still written to the reserve.
 
 **The mark.** After each sync, a member's log writes the batch's number to the mark (mark.pyx), without a second sync. Only a
 batch that changes a term, a vote or a promise bound waits for the mark's sync: a member that forgets those breaks leases.
 
-**A removed directory.** A deleted file can still be written and synced. So each flush ends with a look at the file's name,
-which costs one `statx`.
+**A removed directory.** A deleted file can still be written and synced. So each flush ends by checking that the path still
+refers to the file, which costs one `statx`.
 
-**Failure.** After the first failure the log is dead and every call answers the same: nothing is asked of the file again, and
-a sync that failed is never repeated. One thread at a time.
+**Failure.** After the first failure, every call returns the same error without touching the file. A failed sync is never
+retried. The log is not thread-safe.
 """
 
 cimport cython
@@ -52,15 +52,15 @@ cdef extern from "<sys/random.h>" nogil:
 cdef enum:
     MIN_SEGMENT_BYTES = 16384
     MAX_PAYLOAD_BYTES = 1 << 30
-    KEPT_BATCH_BYTES = 1 << 22  # a larger buffer is given back once it was written
+    KEPT_BATCH_BYTES = 1 << 22  # a larger buffer is freed after the flush
 
 
-# ---- laying out records ----
+# ---- encoding records ----
 
 cdef bint put_record(
         Vec[char]* into, uint16_t kind, uint8_t flags, uint8_t entry_kind, uint32_t group,
         const void* head, size_t head_size, const void* data, size_t size) noexcept nogil:
-    """One record whose payload is `head` and then `data`, padded."""
+    """Append a record whose payload is `head` and then `data`, padded."""
     cdef RecordHeader header
     cdef uint64_t zeros = 0
     memset(&header, 0, sizeof(header))
@@ -141,9 +141,9 @@ cdef bint put_base(Wal* wal, Vec[char]* into, uint32_t* records) noexcept nogil:
 # ---- segments ----
 
 cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) noexcept nogil:
-    """Make the next segment, with the base and the records of `body` as its first batch, and turn to it.
+    """Create the next segment and switch to it. Its first batch holds the base and the records in `body`.
 
-    0 or an errno. On a failure before the rename nothing has changed; `fd` still is the old segment's.
+    Returns 0 or an errno. A failure before the rename changes nothing, and the old segment stays open.
     """
     cdef Vec[char] image
     cdef SegmentHeader* header
@@ -155,7 +155,7 @@ cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) n
     cdef int result = -1
     cdef size_t head = sizeof(SegmentHeader) + sizeof(BatchHeader)
     memset(&image, 0, sizeof(image))
-    memcpy(&next, wal, sizeof(Wal))     # only positions are changed below; what it owns stays the original's
+    memcpy(&next, wal, sizeof(Wal))     # shallow copy: `wal` still owns the buffers
     path_join(temporary, wal.directory.path, b"wal.new")
     if image.extend(head) == NULL or getrandom(&next.salt, sizeof(next.salt), 0) != sizeof(next.salt):
         image.release()
@@ -169,7 +169,7 @@ cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) n
     next.sequence = wal.sequence + 1
     next.capacity = capacity
     next.tail = next.synced = sizeof(SegmentHeader)
-    next.number = wal.number + (1 if wal.fd >= 0 else 0)    # the closing batch comes between
+    next.number = wal.number + (1 if wal.fd >= 0 else 0)    # skip the number of the old segment's closing batch
     header = <SegmentHeader*> image.data
     memcpy(header.magic, b"tenureWL", 8)
     header.version = FORMAT_VERSION
@@ -213,7 +213,7 @@ cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) n
     if result == 0 and wal.fd >= 0:
         result = segment_close(wal)
     if result != 0:
-        # it may be visible already; the next start handles that
+        # the new segment may already be visible; recovery handles that
         file_close(next.fd)
         wal_fail_errno(wal, result, 0, next.path)
         return result
@@ -221,7 +221,7 @@ cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) n
 
 
 cdef int turn_to(Wal* wal, const Wal* next) noexcept nogil:
-    """Make the new segment the current one and remember what the old one holds. 0, or a code with the log dead."""
+    """Switch to the new segment, and record which entries the old one holds. Returns 0, or a code if the log failed."""
     cdef ClosedSegment closed
     cdef SegmentUse use
     cdef size_t i
@@ -276,7 +276,7 @@ cdef uint64_t first_needed(Wal* wal) noexcept nogil:
 
 
 cdef int delete_unneeded(Wal* wal) noexcept nogil:
-    """Delete the segments that a durable record declared unneeded, oldest first. 0 or an errno."""
+    """Delete the segments that a durable record declared unneeded, oldest first. Returns 0 or an errno."""
     cdef char path[PATH_BYTES]
     cdef size_t gone = 0, i
     cdef int result = 0
@@ -352,7 +352,7 @@ cdef Wal* open_log(
 
 
 cdef bint begin_log(Wal* wal) noexcept nogil:
-    """The first segment of a new log."""
+    """Create the first segment of a new log."""
     cdef Vec[char] nothing
     memset(&nothing, 0, sizeof(nothing))
     wal.number = 1
@@ -366,7 +366,7 @@ cdef int fail_if(Wal* wal, int errno_value, const char* path) noexcept nogil:
 
 
 cdef int check_mark(Wal* wal, int errno_value) noexcept nogil:
-    """The same for the result of an operation on the mark."""
+    """Like `fail_if`, for an operation on the mark."""
     cdef char path[PATH_BYTES]
     if errno_value == 0:
         return wal.error.code
@@ -395,7 +395,7 @@ cdef void wal_close(Wal* wal) noexcept nogil:
     free(wal)
 
 
-# ---- what was recovered ----
+# ---- recovery results ----
 
 cdef size_t wal_recovered_count(Wal* wal) noexcept nogil:
     return wal.recovered.size
@@ -457,7 +457,7 @@ cdef int wal_add(Wal* wal, uint32_t group, const HardState* hard, const Entry* e
         entry = &entries[i]
         size = entry.data.size if entry.data != NULL else 0
         if entry.index <= group_base(log):
-            continue            # the snapshot holds it
+            continue            # already covered by the snapshot
         if not group_fits(log, entry) or (i > 0 and entry.index != entries[i - 1].index + 1) or size > MAX_PAYLOAD_BYTES:
             return wal_fail(wal, STORAGE_MISUSE, 0, entry.index, wal.path)
         head.term = entry.term
@@ -491,7 +491,7 @@ cdef int wal_add_snapshot(Wal* wal, uint32_t group, const Snapshot* snapshot) no
 
 
 cdef int write_hard_states_only(Wal* wal) noexcept nogil:
-    """The disk is full: write this batch's terms, votes and promises to the reserve. 0 or an errno.
+    """On a full disk, write only this batch's terms, votes and promises to the reserve. Returns 0 or an errno.
 
     Its commit indexes are left out. They may refer to entries of this batch, while the disk has another leader's
     entries at those indexes, which a restart would then treat as committed.
@@ -516,7 +516,7 @@ cdef int write_hard_states_only(Wal* wal) noexcept nogil:
 
 
 cdef bint fits(const Wal* wal, uint64_t spared) noexcept nogil:
-    """Whether the batch fits the segment and leaves `spared` bytes, and always room for the closing batch."""
+    """Whether the batch fits in the segment, leaving `spared` bytes plus space for the closing batch."""
     return wal.tail + wal.batch.size + sizeof(BatchHeader) + spared <= wal.capacity
 
 
@@ -532,7 +532,7 @@ cdef int wal_check_name(Wal* wal) noexcept nogil:
 
 
 cdef int write_or_turn_over(Wal* wal) noexcept nogil:
-    """The batch becomes durable, here or in a new segment. A code; the log is dead unless it is STORAGE_OK."""
+    """Write and sync the batch, rotating the segment if needed. Any result but STORAGE_OK means that the log has failed."""
     cdef int result
     cdef Vec[char] body
     if fits(wal, segment_reserve(wal.capacity)):
@@ -548,7 +548,7 @@ cdef int write_or_turn_over(Wal* wal) noexcept nogil:
     if storage_code_of(result) != STORAGE_FULL:
         return wal_fail_errno(wal, result, 0, wal.path)
     if wal.has_entries:
-        write_hard_states_only(wal)     # its failure changes nothing in the answer
+        write_hard_states_only(wal)     # best effort: the result is STORAGE_FULL either way
         return wal_fail(wal, STORAGE_FULL, result, wal.tail, wal.path)
     if not fits(wal, 0):
         return wal_fail(wal, STORAGE_FULL, result, wal.tail, wal.path)
@@ -583,7 +583,7 @@ cdef int wal_flush(Wal* wal) noexcept nogil:
 
 
 cdef int wal_compact(Wal* wal) noexcept nogil:
-    """Deletes the segments that no group needs any more; every flush that carried a snapshot does so by itself."""
+    """Delete the segments that no group needs. A flush with a snapshot record does this automatically."""
     if wal.error.code == 0 and first_needed(wal) != wal.oldest_needed:
         if not put_number(&wal.batch, RECORD_OLDEST_NEEDED, 0, 0, wal.oldest_needed):
             return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
@@ -610,10 +610,9 @@ cdef uint64_t wal_bytes(Wal* wal) noexcept nogil:
     return wal.bytes
 
 
-# ---- the Python edge: for tests and tools ----
+# ---- Python interface, for tests and tools ----
 
 cdef object recovered_group(RecoveredGroup* found):
-    """Converts a group for Python."""
     cdef size_t i
     cdef Entry* entry
     cdef Configuration* members = &found.snapshot.configuration
@@ -636,10 +635,10 @@ cdef object recovered_group(RecoveredGroup* found):
 
 @cython.final
 cdef class WriteAheadLog:
-    """A host's directory and its log, opened together. One thread at a time.
+    """A host's directory and its log, opened together. Not thread-safe.
 
-    Opening raises what `tenure.errors` has below `StorageError`; so does every call after a failure, with the same error.
-    With `marked`, it checks and keeps the mark as a member of a group of three does.
+    Errors are subclasses of `StorageError`. After a failure, every call raises the same error. With `marked`, the sync mark
+    is checked and maintained as in a group of three members.
     """
 
     cdef Directory* directory
@@ -743,7 +742,7 @@ cdef class WriteAheadLog:
         self.check(code)
 
     def recovered(self) -> dict[int, shapes.RecoveredGroup]:
-        """What the directory held when it was opened, by group."""
+        """Return the state that was recovered when the log was opened, by group."""
         cdef Wal* wal = self.alive()
         cdef size_t i
         return {
@@ -753,7 +752,7 @@ cdef class WriteAheadLog:
 
     @property
     def torn_offset(self) -> int:
-        """Where a torn tail was cut when the log was opened; 0 where there was none."""
+        """The offset at which recovery truncated a torn tail, or 0."""
         return wal_torn_offset(self.alive())
 
     @property
@@ -766,7 +765,7 @@ cdef class WriteAheadLog:
 
     @property
     def path(self) -> str:
-        """The current segment."""
+        """The path of the current segment."""
         return os.fsdecode(self.alive().path)
 
     @property
@@ -809,7 +808,7 @@ cdef class WriteAheadLog:
 
     @property
     def fresh(self) -> bool:
-        """Whether the directory was empty: this host never joined anything."""
+        """Whether the directory was empty, meaning that this host has never joined a group."""
         self.alive()
         return self.directory.fresh
 
@@ -828,7 +827,7 @@ cdef class WriteAheadLog:
 
 
 def crc32c_of(data, uint32_t seed=0, *, bint portable=False) -> int:
-    """Returns the format's checksum of a bytes-like object. With `portable`, it uses tables instead of the processor."""
+    """Returns the format's checksum of a bytes-like object. With `portable`, it uses tables instead of CPU instructions."""
     cdef Py_buffer view     # a typed memoryview would triple this module's compile time
     cdef uint32_t checksum
     PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)

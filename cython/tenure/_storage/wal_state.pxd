@@ -14,13 +14,13 @@ cdef struct RecoveredGroup:
 
 cdef struct SegmentUse:
     uint32_t group
-    uint64_t highest_index      # that this segment holds of the group
+    uint64_t highest_index      # the group's highest index in this segment
 
 cdef struct ClosedSegment:
     uint64_t sequence
     Vec[SegmentUse] uses
 
-# Whether a log that ends before its mark may be opened all the same. `groups` is what is left of it.
+# Decides whether to open a log that ends before its sync mark. `groups` holds what was recovered.
 ctypedef bint (*MayLose)(void* context, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil
 
 cdef struct Wal:
@@ -29,7 +29,7 @@ cdef struct Wal:
     uint64_t segment_bytes
     bint sync
     bint read_only              # nothing is repaired
-    StorageError error          # code 0 = alive
+    StorageError error          # code 0 until the log fails
     int fd                      # the current segment
     char path[512]
     uint64_t inode              # 0 = not looked up yet
@@ -38,13 +38,13 @@ cdef struct Wal:
     uint64_t capacity
     uint64_t tail               # where the next batch goes
     uint64_t synced             # everything below is durable
-    uint64_t zeroed             # blocks below were written before, as zeros or as batches; tail <= zeroed, or unknown
-    uint64_t number             # of the next batch
-    uint32_t previous           # checksum that the next batch follows
+    uint64_t zeroed             # blocks below this offset have been written at least once; >= tail if known
+    uint64_t number             # the next batch's number
+    uint32_t previous           # the seed for the next batch's checksum
     Vec[GroupLog] groups
     Vec[ClosedSegment] closed   # older segments that are still there, oldest first
     uint64_t oldest_needed      # the first segment that recovery needs
-    Vec[char] batch             # room for a BatchHeader, then records
+    Vec[char] batch             # space for a BatchHeader, then records
     uint32_t record_count
     bint has_entries            # a batch with entries may not use the reserve
     bint has_snapshots
@@ -53,9 +53,9 @@ cdef struct Wal:
     Mark mark
     bint has_vote               # the batch changes a term, a vote or a promise bound, so its mark is synced
     uint64_t reached            # the mark that recovery compares the log with; 0 = none
-    MayLose may_lose            # null: never
+    MayLose may_lose            # if null, no loss is accepted
     void* may_lose_context
-    StorageError tolerated      # damage in spite of which the log was opened; code 0 = none
-    uint64_t lost_batches       # by how many batches the log ended before the mark
+    StorageError tolerated      # damage that recovery tolerated; code 0 = none
+    uint64_t lost_batches       # the number of synced batches that are missing
     uint64_t syncs
     uint64_t bytes

@@ -1,8 +1,8 @@
-"""How other processes of this machine reach a member.
+"""Lets other processes on this machine use a member.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are listed in dependency order.
 """
 
-include "exporter.pyx"       # lets them map the store
-include "greeter.pyx"        # accepts their connections
-include "local_front.pyx"    # takes their writes and fences
+include "exporter.pyx"       # shares the store's memory
+include "greeter.pyx"        # accepts connections
+include "local_front.pyx"    # serves writes and fences

@@ -1,4 +1,4 @@
-"""`Exporter`: lets other processes of this machine read a member's store. The other side is `_store/views/attached.pyx`.
+"""`Exporter`: lets other processes on this machine read a member's store. The other side is `_store/views/attached.pyx`.
 
 The exporter is a front end without sockets, so a member that is not shared pays nothing for it. On the loop thread, the
 exporter copies the lease and the applied index into the store's memory. It also reports to the store which states the
@@ -14,9 +14,8 @@ a follower to read locally.
 
 A store that has a `Driver` instead of a host exports no lease. The driver's thread calls `begin`, `tend` and `end`.
 
-A *pass* is one iteration of the host's loop (`loop.pyx`). The *alive word* in shared memory shows whether the member
-still runs. The *journal* is a ring of recently applied entries, which *watchers* of keys read
-(`_store/views/journal.pxd`). A *cell* is the word of a slot page that records one hold.
+The *alive word* in shared memory shows whether the member still runs. A *cell* is the word of a slot page that records one
+hold.
 """
 
 import os
@@ -72,7 +71,7 @@ cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
     void block_taken(void* block, size_t bytes) noexcept
 
 cdef enum:
-    # A reader that stops in the middle of a read must not keep old states in memory for ever (hazard A5). So its pin on
+    # A reader that stops in the middle of a read must not keep old states in memory forever (hazard A5). So its pin on
     # an outdated state is revoked after STALL_NS, or once the store has grown by STALL_BYTES, whichever comes first.
     STALL_NS = 100000000
     STALL_BYTES = 32 << 20
@@ -469,7 +468,7 @@ cdef int export_admit(void* export, Admission* admission) noexcept nogil:
 # --------------------------------------------------------------------------------------------------------------- Python
 
 cdef void* export_of(object exporter) except NULL:
-    """The result is valid while the `Exporter` lives."""
+    """Return the exporter's C state, which is valid as long as the `Exporter` lives."""
     return (<Exporter?>exporter).x
 
 

@@ -66,7 +66,7 @@ cdef struct Greeting:
     int listener
     int to_python
     int channel_listener
-    # the `Exporter`'s state, for sharing the store's memory; null: the store cannot be shared
+    # the `Exporter`'s state, for sharing the store's memory; null if the store cannot be shared
     void* export
     const char* welcome
     size_t welcome_bytes
@@ -165,5 +165,5 @@ cdef class Greeter:
         self.end()
 
     def close(self) -> None:
-        """Shut the listener down and end the thread. May be repeated. In a forked child it does nothing."""
+        """Shut the listener down and end the thread. Idempotent. In a forked child it does nothing."""
         self.end()

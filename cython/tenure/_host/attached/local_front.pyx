@@ -3,20 +3,16 @@
 A process makes a socket pair and sends one end through the *channel listener*, a datagram socket that it got in its handshake.
 So only processes that may read the whole store can connect. A connection carries any number of requests at once:
 
-    request    RequestHead, then `size` bytes: a request to the store that may be repeated (`_store/deduplication.pxd`)
+    request    RequestHead, then `size` bytes: a store request that is safe to retry (`_store/deduplication.pxd`)
     reply      ReplyHead, then `size` bytes: the store's answer
 
 Each request gets one reply with the same tag. The client enforces its own timeouts: it sends GIVE_UP, and the reply says
-whether the request may still take effect. When a connection ends, all its requests are given up. Only the loop thread runs
+whether the request may still take effect. When a connection ends, all its requests are cancelled. Only the loop thread runs
 this code, except for `exchange`, which the client calls.
 
 A connection that would use a reserved descriptor (`_core/reserve.pxd`) is refused, by an error reply to its first
 request, which has tag 1. One byte accompanies each socket through the channel listener. That byte is 1 if the process
 cannot work without the connection.
-
-An *attached process* reads the member's store through shared memory (`exporter.pyx`). A *fence* is a request that is
-answered once that store shows every write acknowledged before the request. A *pass* is one iteration of the host's loop
-(`loop.pyx`).
 """
 
 cimport cython
@@ -103,7 +99,7 @@ cdef struct ReplyHead:
 
 cdef struct Request:
     Completion completion       # must be first: the callback casts this field's address to the Request
-    Client* client              # null: the client has cancelled or left; the callback `done` will free the request
+    Client* client              # null if the client has cancelled or left; `done` then frees the request
     uint64_t tag
     Request* older
     Request* newer
@@ -123,7 +119,7 @@ cdef struct Client:
 cdef struct Local:
     HostContext context
     int channel_listener
-    Vec[Client*] clients        # indexed by file descriptor; null: no client
+    Vec[Client*] clients        # indexed by file descriptor; null = no client
     Client* due
     bint stopping
     bint gave_up                # a client has cancelled a request, and the forwarder has not been notified yet
@@ -319,7 +315,7 @@ cdef void drop(Client* c) noexcept nogil:
     free(c)
 
 
-# --------------------------------------------------------------------------------------------------- hooks of the loop
+# --------------------------------------------------------------------------------------------------- loop callbacks
 
 cdef void on_event(void* self, uint64_t token, uint32_t events) noexcept nogil:
     cdef Local* local = <Local*>self
@@ -375,9 +371,7 @@ cdef void release(void* self) noexcept nogil:
 
 @cython.final
 cdef class LocalFrontEnd(FrontEnd):
-    """Serves the connections that arrive on `channel_listener`. The caller keeps that socket open until the host has
-    stopped.
-    """
+    """Serves the connections that arrive on `channel_listener`, which must stay open until the host has stopped."""
     cdef int channel_listener
 
     def __cinit__(self, int channel_listener):

@@ -1,4 +1,4 @@
-"""Checks a member's link to its leader and its oldest pending write to the log, and tries its first read."""
+"""Health checks: the link to the leader, stalled log writes, and whether the member has caught up."""
 
 from libc.stdint cimport int64_t
 
@@ -8,15 +8,15 @@ from tenure._net.compiled cimport transport_outage_ns
 from tenure._raft.types cimport NO_MEMBER, OK
 
 cdef enum:
-    # Longer than it takes to replace a silent connection, so that a fault which heals by itself moves no clients.
-    # `engine/_runtime/health.py` names this time.
+    # Longer than it takes to replace a silent connection, so that a transient fault does not make clients fail over.
+    # `engine/_runtime/health.py` mentions this value.
     UNHEALTHY_NS = 10000000000
 
 
 cdef void health_tick(Member* m, int64_t monotonic_ns, int64_t tick_ns) noexcept nogil:
     cdef bint follows = m.raft.lead != NO_MEMBER and m.raft.lead != m.id
     cdef bint is_cut_off = follows and transport_outage_ns(m.transport, m.raft.lead) >= UNHEALTHY_NS
-    # A voter forgets a silent leader when it stands for election. A learner never does, and a former leader still greets it.
+    # A learner never campaigns, so it does not forget a silent leader, and that host's greetings keep the link alive.
     cdef bint is_unled = follows and m.raft.leader_silent_ticks > max(
         UNHEALTHY_NS // tick_ns, <int64_t>m.raft.config.election_ticks)
     gauge_set(&m.gauges.unreachable_leader, m.raft.lead if is_cut_off else 0)
@@ -26,7 +26,7 @@ cdef void health_tick(Member* m, int64_t monotonic_ns, int64_t tick_ns) noexcept
 
 cdef bint health_try_read(Member* m, int64_t now_ns) noexcept nogil:
     cdef Caller nobody = Caller(NULL, NULL)
-    # At most one in each tick: a leader refuses at once while this member is not in its configuration.
+    # At most one attempt per tick: the leader rejects reads immediately while this member is not in its configuration.
     if m.reads.size or m.raft.lead == NO_MEMBER or m.raft.failed != OK or m.first_read_tick > m.ticks:
         return False
     m.first_read_tick = m.ticks + 1

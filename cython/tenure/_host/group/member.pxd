@@ -1,7 +1,4 @@
 # One group's replica on this host. Only the loop thread calls anything here, except for reading the gauges.
-#
-# A *Ready* is one batch of work from the Raft core. The *roster* is the table of the members' addresses (`state/roster.pxd`).
-# *Gauges* are the numbers that a member publishes to other threads (`gauges.pxd`).
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
@@ -27,7 +24,7 @@ cdef void member_members_changed(Member* m) noexcept nogil
 cdef void member_status_changed(Member* m) noexcept nogil
 cdef void member_peer_fell_silent(Member* m, uint64_t peer) noexcept nogil
 cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept nogil
-# Starts one quorum read (ReadIndex) on behalf of `count` client reads. With 0, it is not counted, and asks for no grant.
+# Starts one quorum read (ReadIndex) for `count` client reads. If `count` is 0, it is not counted and requests no grant.
 # Returns False if the read was refused; `caller` has then received the error.
 cdef bint member_read_batch(Member* m, const Caller* caller, uint64_t count, int64_t now_ns) noexcept nogil
 cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept nogil

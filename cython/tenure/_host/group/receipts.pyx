@@ -2,8 +2,6 @@
 
 A member examines entries only while it asks for grants, so other members pay nothing.
 
-A *grant* is the leader's permission for a follower to read locally. A *Ready* is one batch of work from the Raft core.
-
 Loop thread only. See rule 15 in docs/internals/lease-safety.md.
 """
 

@@ -8,7 +8,7 @@ from tenure._net.compiled cimport transport_send_data
 from tenure._raft.types cimport OK
 
 cdef enum:
-    SAMPLED_READS = 256         # the most records that one call of `share_reads` sends to each follower
+    SAMPLED_READS = 256         # the maximum number of records per follower in one `share_reads` call
     # The longest that the host's loop sleeps while the store records reads. Readers do not wake the loop, so it must
     # poll for their records.
     LONGEST_REST_NS = 50000000

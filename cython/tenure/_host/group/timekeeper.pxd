@@ -1,6 +1,4 @@
-# Keeps the group's time running on one host. Loop thread only, once it runs.
-#
-# The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`).
+# Maintains the group's time (`_raft/group_time.pyx`) on one host. After startup, only the loop thread uses it.
 
 from libc.stdint cimport int64_t
 

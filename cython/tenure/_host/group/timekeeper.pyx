@@ -6,8 +6,6 @@ The Raft core gets a reading of the wall clock, and reports it to the leader. Th
 group's time from this machine's clock, so that any thread can compute the time. The directory stores that offset for the
 next process, so the time continues without a gap even if all members restart. The snapshot thread writes the offset, since
 the loop must not wait for a disk.
-
-The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`).
 """
 
 from libc.stdint cimport int64_t

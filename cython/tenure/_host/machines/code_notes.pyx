@@ -1,10 +1,10 @@
 """A *code note* is a log entry with the fingerprint of the leader's state machine (`engine/_runtime/fingerprint.py`).
 
-A leader appends one when it is elected, so it costs no write of its own, and every log that has a command of that term
-has the note. A note states a fact about its term. That fact stays true if the entry is overwritten.
+A leader appends a note when it is elected. The note therefore needs no extra write, and every log with a command of that term
+also has the note. A note describes its term, so it stays valid even if its entry is overwritten.
 
-A snapshot replaces notes, too. So a member stores the last note before it takes a snapshot
-(`engine/_runtime/code_history.py`), and a leader repeats its note when it offers a snapshot to a peer.
+Compaction discards notes. So a member stores the last note before it takes a snapshot (`engine/_runtime/code_history.py`),
+and a leader repeats its note when it offers a snapshot to a peer.
 """
 
 from libc.stddef cimport size_t
@@ -24,7 +24,7 @@ cdef void code_note_propose(Member* m, int64_t now_ns) noexcept nogil:
 
 
 cdef uint64_t fingerprint_of(const Member* m, uint64_t term) noexcept nogil:
-    """Returns 0 if it is unknown."""
+    """Return the fingerprint recorded for `term`, or 0 if unknown."""
     cdef size_t i
     for i in range(m.python.notes.size):
         if m.python.notes.data[i].term == term:
@@ -39,7 +39,7 @@ cdef bint code_note_add(Member* m, uint64_t term, uint64_t fingerprint) noexcept
 
 
 cdef bint code_notes_collect(Member* m, const Entry* entries, size_t count) noexcept nogil:
-    """Call for appended entries. Returns False if out of memory."""
+    """Record the code notes among newly appended entries. Returns False if out of memory."""
     cdef uint64_t fingerprint
     cdef size_t i
     for i in range(count):
@@ -49,8 +49,7 @@ cdef bint code_notes_collect(Member* m, const Entry* entries, size_t count) noex
 
 
 cdef bint is_logged_under_own_code(const Member* m, uint64_t index) noexcept nogil:
-    """Whether the command at `index`, and every later one, was logged under this member's code. The log must have
-    `index`.
+    """Whether all commands from `index` on were logged under this member's code. `index` must be in the log.
 
     Later commands count as well: their leader has applied this one first, perhaps with other code.
     """

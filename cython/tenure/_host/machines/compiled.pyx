@@ -1,6 +1,6 @@
 """The loop's side of state machines in Python, which may raise or hang.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are listed in dependency order.
 """
 
 include "skip_entries.pyx"        # the list of skip entries

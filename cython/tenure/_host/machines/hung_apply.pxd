@@ -1,4 +1,4 @@
-# Notices a call of a Python machine's `apply` that does not return, and lets another member lead. Loop thread only.
+# Detects a hung `apply` call in a Python state machine, and transfers leadership. Loop thread only.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 

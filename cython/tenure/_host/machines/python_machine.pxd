@@ -1,6 +1,4 @@
 # Decides what work the thread of a Python state machine gets, and in what order. Loop thread only.
-#
-# A *dump* is the machine's state, serialized for a snapshot. A *load* reads a snapshot's file back.
 
 from libc.stddef cimport size_t
 from libc.stdint cimport int64_t, uint64_t

@@ -2,7 +2,7 @@
 
 The machine's thread pulls batches in order and submits their results; the loop never waits for that thread. A batch holds
 committed entries, asks for a snapshot, or names a snapshot to restore. Each restore begins a new *generation*, which
-voids all earlier batches and their results.
+invalidates all earlier batches and their results.
 
     handed = the index of the last entry given to the machine's thread;  log.offset <= handed
     behind = the index that the machine must reach before it may be read; 0 = the machine is up to date
@@ -132,7 +132,7 @@ cdef StateMachine python_face() noexcept nogil:
     return face
 
 
-# ---------------------------------------------------------------------------------------------------- what is handed out
+# ---------------------------------------------------------------------------------------------------- batches
 
 cdef ApplyBatch* batch_new(Member* m, int kind) noexcept nogil:
     cdef ApplyBatch* batch = <ApplyBatch*>calloc(1, sizeof(ApplyBatch))
@@ -233,7 +233,7 @@ cdef bint python_ask_dump(Member* m) noexcept nogil:
     return m.python.dumping
 
 
-# ------------------------------------------------------------------------------------------------------- other snapshots
+# ------------------------------------------------------------------------------------------------------- restores
 
 cdef void begin_generation(Member* m, uint64_t index, uint64_t term, bint back) noexcept nogil:
     m.python.generation += 1
@@ -243,7 +243,7 @@ cdef void begin_generation(Member* m, uint64_t index, uint64_t term, bint back) 
     m.python.restore_term = term
     # cancel log compaction until the next snapshot: the entries after `index` must be replayed
     m.snapshots.compact_to = 0
-    if m.python.dumping:            # the restore voids the pending request for a snapshot
+    if m.python.dumping:            # the restore cancels the pending request for a snapshot
         m.python.dumping = m.snapshots.running = False
 
 

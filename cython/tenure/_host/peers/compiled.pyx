@@ -1,6 +1,6 @@
 """Which hosts belong to the cluster, where they are, and the links to them.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are listed in dependency order.
 """
 
 include "group_sync.pyx"    # gives all groups the members of the first

@@ -1,7 +1,6 @@
 # This host's member id and start counter, which can change at run time. Loop thread only; all pointers are borrowed.
 #
-# The *start counter* increases with each start of the member. A host is *blank* if it has neither voted nor stored anything.
-# The *identity file* in the data directory stores the id and the start counter.
+# The *identity file* in the data directory stores both values.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -19,10 +18,10 @@ cdef struct Identity:
     PeerInfos* peer_infos
     Snapshotter* snapshotter
     uint64_t start_counter      # the start counter that this host sends in handshakes
-    uint64_t wanted_id          # the member id to write to the identity file next; 0: keep the id
-    uint64_t wanted_starts      # the start counter to write to the identity file next; 0: keep the counter
+    uint64_t wanted_id          # the member id to write to the identity file next; 0 = keep the id
+    uint64_t wanted_starts      # the start counter to write to the identity file next; 0 = keep the counter
     # The member id under which a peer has dialled this host, which has neither voted nor stored anything yet.
-    # `identity_step` adopts that id. 0: none.
+    # `identity_step` adopts that id. 0 = none.
     uint64_t called
     bint writing                # the snapshot thread is writing the identity file
     int64_t retry_ns            # CLOCK_MONOTONIC: when a failed write of the identity file may be retried

@@ -1,10 +1,10 @@
 """The classes through which Python drives a host.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are listed in dependency order.
 """
 
-include "completions.pyx"     # how outcomes come back
-include "answer.pyx"          # what a task waits for
+include "completions.pyx"     # returns outcomes to Python
+include "answer.pyx"          # a lightweight future
 include "loop_inbox.pyx"      # the pending calls of one event loop
 include "caller.pyx"          # submits a call, and waits for it
 include "group_core.pyx"      # a member's handle

@@ -1,6 +1,4 @@
 # The objects that return the outcomes of submissions to Python.
-#
-# A *submission* is a request to the host's loop. A *waiter* is the reference-counted object that carries its outcome.
 
 from tenure._host.state.compiled cimport Inbox, Waiter
 

@@ -1,7 +1,4 @@
-"""How outcomes of submissions come back to Python: to a thread that waits for one, or many at once to an asyncio loop.
-
-A *submission* is a request to the host's loop. A *waiter* is the reference-counted object that carries its outcome.
-"""
+"""Returns the outcomes of submissions to Python: singly to a waiting thread, or in batches to an asyncio loop."""
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize

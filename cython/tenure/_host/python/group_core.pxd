@@ -1,4 +1,4 @@
-# Declares `GroupCore`, Python's handle of one member.
+# Declares `GroupCore`, Python's handle to one member.
 
 from libc.stdint cimport int64_t, uint64_t
 

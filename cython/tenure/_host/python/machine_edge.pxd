@@ -1,7 +1,4 @@
 # Declares `MachineEdge`, which connects a host to the thread of a Python state machine.
-#
-# A *batch* is one unit of work for that thread. Each restore of a snapshot begins a new *generation* of batches, which voids
-# all earlier batches (_host/machines/python_machine.pyx).
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -24,7 +21,7 @@ cdef class MachineEdge:
     cdef Directory directory        # a copy of the host's `Directory`, because the host frees the original when it stops
     cdef readonly uint64_t first_index  # the index of the snapshot that the member starts from; 0 = none
     cdef uint64_t first_term
-    cdef readonly uint64_t last_index   # of the log when it was opened; 0 = no entry and no snapshot
+    cdef readonly uint64_t last_index   # the log's last index at startup; 0 = no entry and no snapshot
     # The generation of the batch that `next_work` returned last. Each restore of a snapshot begins a new generation.
     cdef uint32_t generation
     cdef ApplyBatch* ahead          # a batch that was popped from the queue, but not returned by `next_work` yet

@@ -173,7 +173,7 @@ cdef class MachineEdge:
             fingerprint, skip_up_to, start_index, backlog_limit_ns, has_own_start)
 
     def remember(self, uint64_t passed, uint64_t term, uint64_t fingerprint) -> None:
-        """Add what the directory has beside the log: an index that a leader has applied, and the code of one term."""
+        """Restore state kept outside the log: an index that a leader has applied, and one term's code fingerprint."""
         self.core.member.python.passed = max(self.core.member.python.passed, min(passed, self.last_index))
         if fingerprint != 0 and not code_note_add(self.core.member, term, fingerprint):
             raise MemoryError("cannot allocate memory for a member")
@@ -317,8 +317,8 @@ cdef class MachineEdge:
         """Report that the state machine raised an exception, which leaves its state unreliable.
 
         `index` is the index of the command that raised, or 0 if that may have been any of several commands.
-        `is_from_environment`: the same code need not raise this exception every time.
-        `wants_dump`: a snapshot is to follow the rollback, so that the next one has less to replay.
+        `is_from_environment` means that the exception may not be deterministic.
+        `wants_dump` requests a snapshot after the rollback, to shorten the next rollback.
         """
         cdef Submission* s = self.prepare(SUBMIT_RAISED, index)
         s.flags = (FROM_ENVIRONMENT if is_from_environment else 0) | (DUMP_AFTER_ROLLBACK if wants_dump else 0)
@@ -345,7 +345,7 @@ cdef class MachineEdge:
         self.submit(s)
 
     def checked(self, uint64_t index, bint is_sound, int64_t rest_ns) -> None:
-        """Report whether the snapshot at `index` can be loaded, and how long the next one should wait. Any thread."""
+        """Report whether the snapshot at `index` can be loaded, and how long the next one should wait. Thread-safe."""
         cdef Submission* s = self.prepare(SUBMIT_CHECKED, index)
         s.flags = IS_SOUND if is_sound else 0
         s.rest_ns = rest_ns

@@ -11,7 +11,6 @@ cdef struct WalOptions:
     uint64_t max_value_bytes
     uint32_t eviction_policy
     uint32_t evictable_databases    # a bit for each database whose keys may be evicted
-    # For how long after a quorum read the member asks the leader for grants; 0 = never. A grant is the leader's permission
-    # for a follower to read locally for a short time (_raft/granting.pyx).
+    # How long after a quorum read the member keeps asking the leader for grants; 0 = never.
     int64_t grants_wanted_ns
     bint tells_address          # this member announces its address, so that peers dial that address

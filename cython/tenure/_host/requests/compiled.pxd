@@ -1,4 +1,4 @@
-"""The types of this folder, and the functions that other folders call. Each file comes after those that it needs."""
+"""The types of this folder, and the functions that other folders call. Files are listed in dependency order."""
 
 include "evaluator.pxd"
 include "request_numbers.pxd"

@@ -1,6 +1,6 @@
-"""The way of a request to the leader, and its evaluation there.
+"""Forwards requests to the leader, and evaluates them there.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are listed in dependency order.
 """
 
 include "evaluator.pyx"          # evaluates requests on the leader

@@ -4,10 +4,7 @@
 #
 # Only the host's loop thread calls these functions.
 #
-# A *pass* is one iteration of the host's loop (`loop.pyx`). A *blocked* request waits on the leader for an event, such as the
-# release of a lock. A batch is *unfenced* until this member has proved that it still led after the batch's requests arrived.
-# The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`). The *date* is the
-# group's time plus a replicated offset, which follows the voters' wall clocks.
+# A batch is *unfenced* until this member has proved that it still led after the batch's requests arrived.
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
 
@@ -57,7 +54,7 @@ cdef struct Evaluator:
     size_t held_from
     uint64_t held_bytes
     uint64_t under_way          # the number of requests in flight: logged in `term`, and without an outcome yet
-    # Until this time (CLOCK_MONOTONIC), the requests in `held` wait for more to share their log entry. 0: no such wait.
+    # Until this time (CLOCK_MONOTONIC), the requests in `held` wait for more to share their log entry. 0 = no such wait.
     int64_t gather_until_ns
     # a long request, such as a script, that continues in the next loop iteration; `paused.request` is null if none
     Request paused
@@ -66,7 +63,7 @@ cdef struct Evaluator:
     Vec[char] aside             # a second answer buffer, for requests answered while `paused` occupies `answer`
     # when to check next whether a request in `held` can be answered without waiting for `paused` to finish
     int64_t aside_at_ns
-    Batch* open                 # the requests evaluated since the last entry; null: none
+    Batch* open                 # the requests evaluated since the last entry; null = none
     # batches that changed nothing, and so have no entry; they wait for a lease check or ReadIndex to confirm leadership
     Vec[Batch*] unfenced
     # Batches that changed nothing, and were still unconfirmed when leadership ended. Their answers are valid if the
@@ -74,7 +71,7 @@ cdef struct Evaluator:
     Vec[Batch*] followed
     uint64_t own_term           # the term of the last entry that this evaluator logged
     uint64_t own_last           # the index of the last entry that this evaluator logged
-    uint64_t own_committed      # the index of this evaluator's last applied entry in `own_term`; 0: none
+    uint64_t own_committed      # the index of this evaluator's last applied entry in `own_term`; 0 = none
     int32_t own_loss            # the outcome of this member's first failed entry in `own_term`; OUTCOME_OK: none failed
     int64_t collect_at_ns       # CLOCK_MONOTONIC: when to remove expired keys next
     int64_t check_at_ns          # CLOCK_MONOTONIC: when to check `waiting` next for callers that have given up
@@ -100,7 +97,7 @@ cdef inline int64_t evaluator_gathers_until_ns(const Evaluator* e) noexcept nogi
 # nothing once leadership is confirmed. Returns whether more work is ready at once.
 cdef bint evaluator_step(Evaluator* e, int64_t now_ns) noexcept nogil
 cdef void evaluator_tick(Evaluator* e, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
-# When `evaluator_tick` is next needed (CLOCK_MONOTONIC); INT64_MAX: no tick is needed.
+# When `evaluator_tick` is next needed (CLOCK_MONOTONIC); INT64_MAX = no tick is needed.
 cdef int64_t evaluator_due_ns(const Evaluator* e) noexcept nogil
 # Whether a request is queued or paused, or a batch is in `unfenced` or `followed`. Blocked requests do not count, nor
 # do batches that wait for their own log entry or ReadIndex.

@@ -1,4 +1,4 @@
-# The commands that peers have forwarded to this member. Loop thread only, once created.
+# The commands that peers have forwarded to this member. Loop thread only after startup.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 

@@ -2,8 +2,7 @@
 
 The rules are in docs/internals/design/0022-repetition.md.
 
-A *deduplicated* request has a number by which the store recognizes a resend. A *repetition* is a resend while an earlier
-send (*copy*) has no outcome. A *lane* is a sequence of commands that keep their order, such as those of one connection.
+A *deduplicated* request has a number by which the store recognizes a resend.
 """
 
 from libc.stdint cimport uint64_t
@@ -41,4 +40,4 @@ cdef struct Envelope:
     Blob* (*repetition)(Blob* command) noexcept nogil
     # Whether `answer` only rejects this send of the command, and so does not show whether an earlier send was executed.
     bint (*is_refusal)(Blob* answer) noexcept nogil
-    Shorten shorten             # reduces the timeout of a command that may block; null: the command does not block
+    Shorten shorten             # reduces the timeout of a command that may block; null = the command does not block

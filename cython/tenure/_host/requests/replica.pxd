@@ -1,4 +1,4 @@
-# `Replica`: a host's state for one of its groups. Loop thread only, once it runs.
+# `Replica`: a host's state for one of its groups. Loop thread only after startup.
 #
 # Group 0 is the host's first group. It defines the membership of all groups (see `group_sync.pyx`), and is the only one
 # that front ends use.

@@ -10,9 +10,9 @@ from libc.stdint cimport uint64_t
 from tenure._core.vec cimport Vec
 
 cdef struct RequestNumber:
-    # Part of one request's record, which must not move while it has a number. The initial state is all zeros.
+    # Embedded in a request's record, which must not move while it has a number. Zero-initialized.
     uint64_t value              # 0: the request has no number
-    uint64_t seat               # from 1 to `RequestNumbers.seats`; 0: the shared session
+    uint64_t seat               # from 1 to `RequestNumbers.seats`; 0 = the shared session
     RequestNumber* older        # links in the list that starts at `RequestNumbers.oldest`
     RequestNumber* newer
 

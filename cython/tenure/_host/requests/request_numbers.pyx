@@ -31,7 +31,7 @@ cdef bint numbers_assign(RequestNumbers* all, RequestNumber* one, bint may_block
 
 
 cdef void numbers_end(RequestNumbers* all, RequestNumber* one) noexcept nogil:
-    """Call when a request that has a number has ended."""
+    """Release the number of a finished request."""
     if one.seat:
         all.free_seats.push(one.seat)
         return

@@ -1,7 +1,7 @@
-# Makes a leader with a Python state machine send its state, where its log would give a peer another. Loop thread only.
+# Sends a snapshot to a peer whose Python state machine could diverge by replaying old entries. Loop thread only.
 
 from tenure._host.state.compiled cimport Member
 from tenure._raft.types cimport Message
 
-# Call for each message before it is sent. Returns True if it must be dropped, because the peer is to get a later snapshot.
+# Call for each message before it is sent. Returns True if it must be dropped, because the peer needs a newer snapshot.
 cdef bint newcomers_hold_back(Member* m, const Message* message) noexcept nogil

@@ -1,10 +1,10 @@
-"""A peer that applies old entries need not reach the state that this leader has:
+"""Sends a snapshot when replaying old entries could leave a peer in a different state than the leader:
 
 - A member with an empty log applies them to the state of its own new object, whose `__init__` may have changed.
 - After a deployment, the peer runs them with new code, while this leader has started from a state that old code made.
 
-Such a peer gets a snapshot. The leader drops the messages with those entries, which Raft takes for a loss and repeats. It
-takes a snapshot if it has none that is late enough, and removes the entries from memory. Raft then offers the snapshot.
+The leader drops the messages with those entries, and Raft retries them as if they were lost. Meanwhile the leader takes a
+snapshot, unless it has a recent enough one, and compacts the entries. Raft then offers the snapshot.
 
 Only entries that are applied here are held back, so a commit never waits for itself. If this member cannot take a snapshot,
 the peer gets the entries.
@@ -25,7 +25,7 @@ cdef bint is_founding_with(const Member* m, uint64_t peer) noexcept nogil:
 
 
 cdef uint64_t needed_snapshot(const Member* m, uint64_t peer, uint64_t after) noexcept nogil:
-    """The index that a snapshot must cover for a peer that is to get the entries after `after`; 0 if it needs none."""
+    """Return the index that a snapshot must cover for a peer whose log ends at `after`, or 0 if it needs no snapshot."""
     if after < m.python.settings.start_index and has_code_changed(m):
         return m.python.settings.start_index
     return 1 if after == 0 and m.python.settings.has_own_start and not is_founding_with(m, peer) else 0
@@ -44,7 +44,7 @@ cdef bint newcomers_hold_back(Member* m, const Message* message) noexcept nogil:
         m.snapshots.requested = max(m.snapshots.requested, needed)
         return not m.snapshots.has_failed
     if m.python.handed >= needed:       # a rollback may still need the entries
-        # Raft has refused the snapshot before if its entries were not durable yet.
+        # Report the snapshot again: Raft rejected it earlier if its entries were not yet durable.
         raft_note_snapshot(m.raft, m.snapshots.latest.index, &m.snapshots.latest.configuration)
         m.snapshots.compact_to = max(m.snapshots.compact_to, needed)
     return True

@@ -25,8 +25,8 @@ cdef struct SnapshotData:
     uint64_t offset
     uint64_t size
 
-# Handles a finished JOB_SERVE, JOB_STORE or JOB_RESUME, and takes the job over. Returns 0, or the code that the member must
-# fail with.
+# Handles a finished JOB_SERVE, JOB_STORE or JOB_RESUME, and takes ownership of it. Returns 0, or the code that the member
+# must fail with.
 cdef int transfer_done(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
 cdef void transfer_tick(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
 # Whether `transfer_tick` would have nothing to do.

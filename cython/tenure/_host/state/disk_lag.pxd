@@ -6,8 +6,6 @@
 # up. Above a threshold, the leader hands over.
 #
 # Only the loop thread calls these functions, which allocate no memory.
-#
-# H26 is a hazard in docs/internals/lease-safety.md: a leader whose disk has stalled keeps sending heartbeats.
 
 from libc.stdint cimport int64_t, uint64_t
 

@@ -12,7 +12,7 @@ cdef enum:
     HAND_OVER_NS = 3000000000
     # while the disk keeps up, the accumulated lag shrinks by the elapsed time divided by this
     FADES = 8
-    # The most elapsed time that one call of `disk_lag_successor` counts. A longer gap between calls means a paused
+    # The maximum elapsed time that one call of `disk_lag_successor` counts. A longer gap between calls means a paused
     # process, not a slow disk.
     LONGEST_GAP_NS = 500000000
 

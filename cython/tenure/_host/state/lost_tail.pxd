@@ -1,4 +1,4 @@
-# Whether a member may start although its log ends before the mark (_storage/mark.pyx). The opening thread only.
+# Whether a member may start although its log ends before the mark (_storage/mark.pyx). Startup only.
 
 from libc.stdint cimport uint64_t
 
@@ -15,5 +15,5 @@ cdef struct BaseConfiguration:
 cdef bint may_lose_tail(void* base, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil
 # Call when the log is open, and before its recovered entries are taken.
 cdef bint starts_as_sole_voter(const Wal* wal, const BaseConfiguration* base) noexcept nogil
-# Call when the log is open. A sole voter moves past the terms that its log may have lost. A StorageCode.
+# Advances a sole voter's term past any terms that its log may have lost. Call after opening the log. Returns a StorageCode.
 cdef int skip_lost_terms(Wal* wal, const BaseConfiguration* base) noexcept nogil

@@ -1,6 +1,4 @@
-# The roster: the addresses of a cluster's members as one host knows them. Loop thread only, once the loop runs.
-#
-# A member's *start counter* increases with each start of that member, so it orders the addresses that the member announces.
+# The roster: the addresses of a cluster's members as one host knows them. Loop thread only after startup.
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 
@@ -9,7 +7,7 @@ from tenure._raft.types cimport Entry
 
 cdef enum:
     ROSTER_ADDRESS_BYTES = 264  # capacity for "host:port" or "[host]:port" and a NUL; the host is numeric or a name
-    ROSTER_MEMBERS = 256        # the most entries of a roster; more are refused
+    ROSTER_MEMBERS = 256        # the maximum number of entries
     DATA_ROSTER = 17            # the kind of data frame that carries a greeting (peer_info.pxd) and an encoded roster
 
 cdef enum RosterCode:

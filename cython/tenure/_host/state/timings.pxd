@@ -1,4 +1,4 @@
-# What a member remembers for operators: how long its work took, and the last *lapses* (periods without a lease).
+# A member's diagnostics: latency histograms, and the most recent *lapses* (periods without a lease).
 #
 # The loop thread records; any thread may ask for a report. No decision depends on anything here, and a lease read never
 # touches it. Times are readings of the lease clock, which is monotonic and keeps running during a suspension.

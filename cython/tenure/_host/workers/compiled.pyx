@@ -1,6 +1,6 @@
 """The threads that write to the disk, so that the loop never waits for it.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are listed in dependency order.
 """
 
 include "worker.pyx"         # starts and stops such a thread

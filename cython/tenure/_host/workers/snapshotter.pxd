@@ -1,7 +1,4 @@
 # A host's snapshot thread. It reads and writes snapshot files, and does other small jobs that may wait for a disk.
-#
-# A *dump* is a state machine's frozen state, which is read out as bytes. A *load* is a state that is built from such bytes,
-# apart from the machine's live state (_core/state_machine.pxd). The *loop* is the host's event loop, which queues the jobs.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
@@ -70,7 +67,7 @@ cdef extern from "tenure/_host/workers/snapshotter.hpp" namespace "tenure" nogil
 
 # Starts the thread. Null if memory runs out or no thread can be started. Both arguments are borrowed.
 cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop) noexcept nogil
-# Queues a job, and takes it over. Loop thread only. False: too many jobs are queued, and the caller keeps `job`.
+# Queues a job and takes ownership of it. Returns False, leaving `job` to the caller, if the queue is full. Loop thread only.
 cdef bint snapshotter_push(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil
 cdef SnapshotJob* snapshotter_take_done(Snapshotter* snapshotter) noexcept nogil      # the next finished job, or null
 cdef void snapshot_job_free(SnapshotJob* job) noexcept nogil

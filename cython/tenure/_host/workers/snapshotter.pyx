@@ -1,7 +1,6 @@
 """The snapshot thread: writes a dump to a file while the loop keeps running, and reports when it is durable.
 
-A *dump* is a state machine's frozen state, which is read out as bytes (_core/state_machine.pxd). The *loop* is the host's
-event loop. To *serve* a file is to read chunks of it for another member.
+To *serve* a file is to read chunks of it for another member.
 
 The loop calls `dump_begin` between two entries, which fixes the state to be dumped, and hands the dump over. From then on
 only this thread reads and closes the dump, while the loop applies entries. So the loop never waits for a snapshot, and no
@@ -37,7 +36,7 @@ from tenure._storage.compiled cimport (
 )
 
 cdef enum:
-    # The most jobs in flight, so that the `done` queue never overflows. Only jobs that return to the loop count.
+    # Limits the jobs in flight, so that the `done` queue never overflows. Only jobs that return to the loop count.
     MAX_SNAPSHOT_JOBS = 1024
     CHUNK_BYTES = 256 << 10
     # a snapshot file that was opened for peers is closed once no peer has requested it for this long
